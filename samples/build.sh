@@ -19,7 +19,7 @@ target=${GUEST_TARGET_DIR:-target}
 # First, because the variables below are not for them.
 sh build-plugins.sh
 sh fixtures/kubewarden-policy/build.sh
-for name in storage-cli storage-http sql-http sql-async spin-services filter-cases \
+for name in storage-cli storage-http sql-http sql-async spin-services filter-cases named-imports tls-client \
     messaging-client messaging-handler messaging-both messaging-async redis-trigger redis-trigger-async; do
     (cd .. && ${BIREME:-${CARGO_TARGET_DIR:-target}/debug/bireme} wasm build "samples/fixtures/$name" --output "samples/fixtures/$name.wasm")
 done

@@ -69,7 +69,7 @@ pub(crate) struct Instance {
 struct ChildRecord {
     #[serde(flatten)]
     process: Process,
-    /// Id of the boot, which earlier releases did not record.
+    /// Id of the boot, which releases before 0.1.2 did not record.
     #[serde(default)]
     boot: Option<String>,
 }
@@ -275,6 +275,11 @@ impl Instance {
             Privileges::Root => Path::new(RUN).join(&self.id),
             Privileges::Rootless | Privileges::None => self.data.join("run"),
         }
+    }
+
+    /// Directory of the container runtime's run files.
+    pub(crate) fn runtime_run_dir(&self) -> PathBuf {
+        self.run_dir().join("runtime")
     }
 
     /// Name of the cgroup at the top of each hierarchy.

@@ -23,7 +23,7 @@ pub(crate) fn runtime_config(
     Ok(LocalConfig {
         privileges: instance.privileges,
         state: instance.node_dir().join("runtime"),
-        run: instance.run_dir().join("runtime"),
+        run: instance.runtime_run_dir(),
         cgroup_root: instance.cgroup(),
         // Not its path, at which an upgrade puts another version while this one runs.
         exe: processes::OWN_BINARY.into(),

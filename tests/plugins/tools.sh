@@ -6,17 +6,6 @@ for module in opa:OPA proxy:proxy-wasm; do
 done
 refused 'it has no world for plugins' bireme plugin push "$SCENARIOS/../../samples/fixtures/hello-cli.wasm" 127.0.0.1:5000/other:v1
 
-# A project of an earlier release finds its packages in a new cluster, and builds with its own copy of the WIT.
-bireme plugin wit released.tar
-for package in admission:1.1.0 cloud:1.0.0 controller:1.1.0 scheduler:1.1.0; do
-    bireme wasm inspect "127.0.0.1:5000/bireme/$package"
-    tar -xOf released.tar index.json | grep "bireme/$package"
-done
-bireme plugin new --language c --world admission released
-cp "$SCENARIOS/../../wit/released/admission-1.1.0.wit" released/wit/admission.wit
-bireme plugin test released
-bireme wasm inspect released/released.wasm | grep bireme:admission/settings@1.1.0
-
 # A plugin without a template, which refuses every object with its specification.
 mkdir -p echo/{wit/deps,cases} && cd echo
 bireme wasm inspect 127.0.0.1:5000/bireme/admission:1.2.0

@@ -42,6 +42,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "backends",
             "confinement",
             "filter-protocol",
+            "http-util",
             "plugin-protocol",
             "spin",
             "wasm-host",
@@ -299,20 +300,16 @@ fn the_control_plane_builds_without_wasmtime() {
 }
 
 #[test]
-fn versions_are_pinned() {
-    let versions: BTreeMap<&str, u64> =
-        metadata().packages.iter().map(|package| (package.name.as_str(), package.version.major)).collect();
+fn only_crates_with_a_test_for_their_pin_are_pinned() {
+    /// See `the_product_is_built_without_the_test_clock_of_tokio`.
+    const PINNED: [&str; 1] = ["tryhard"];
+
     let mut findings = Vec::new();
     for package in metadata().workspace_packages() {
-        for dependency in package.dependencies.iter().filter(|dependency| dependency.path.is_none()) {
-            let exact = dependency.req.to_string().starts_with('=');
-            if versions.get(dependency.name.as_str()) == Some(&0) && !exact {
-                let (name, requirement) = (&dependency.name, &dependency.req);
-                findings.push(format!(
-                    "{}: {name} {requirement} is older than 1.0, so any release may break: pin it with `=`",
-                    manifest(package)
-                ));
-            }
+        let exact = package.dependencies.iter().filter(|dependency| dependency.req.to_string().starts_with('='));
+        for name in exact.map(|dependency| dependency.name.as_str()).filter(|name| !PINNED.contains(name)) {
+            findings
+                .push(format!("{}: {name} is pinned: remove the `=`, or add a test that needs it", manifest(package)));
         }
     }
     for package in metadata().packages.iter().filter(|package| package.source.is_some()) {
@@ -321,6 +318,24 @@ fn versions_are_pinned() {
         }
     }
     check(findings);
+}
+
+/// That clock puts a lock around every reading of the time. tryhard 0.5.2 turns it on.
+#[test]
+fn the_product_is_built_without_the_test_clock_of_tokio() {
+    let mut cargo = std::process::Command::new(env!("CARGO"));
+    cargo.args(["tree", "--locked", "--package=bireme", "--edges=normal", "--prefix=none", "--format={p} {f}"]);
+    let tree = String::from_utf8(cargo.current_dir(root()).output().unwrap().stdout).unwrap();
+    let tokio = tree.lines().find(|line| line.starts_with("tokio v")).unwrap();
+    assert!(!tokio.contains("test-util"), "{tokio}: find the cause with `cargo tree -e features -i tokio`");
+}
+
+/// `cargo install --git` ignores that file.
+#[test]
+fn the_configuration_of_cargo_does_not_change_the_program() {
+    let text = std::fs::read_to_string(root().join(".cargo/config.toml")).unwrap();
+    let keys = text.lines().filter(|line| !line.starts_with('#')).filter_map(|line| Some(line.split_once(" = ")?.0));
+    assert_eq!(Vec::from_iter(keys), ["xtask", "PROPTEST_RNG_SEED"]);
 }
 
 #[test]

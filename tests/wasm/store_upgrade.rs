@@ -102,12 +102,33 @@ impl Counters {
 }
 
 #[test]
+fn a_pod_keeps_serving_with_its_engine_and_doctor_names_it_until_it_is_replaced() {
+    let mut counters = Counters::start();
+    let manifest = pod("counter", &counters.image, PORT, "");
+    let address = counters.run("counter", &manifest);
+    assert_eq!(counters.client.increment(&address), "1");
+
+    counters.cluster.stop();
+    assert_eq!(counters.client.increment(&address), "2");
+    counters.cluster.restart();
+    assert_eq!(counters.client.increment(&address), "3");
+    assert_eq!(field(&counters.kubectl, "pod/counter", ".status.containerStatuses[0].restartCount"), "0");
+
+    let is_named = || {
+        let report = Command::new(BIREME).args(["doctor", "--data-dir"]).arg(counters.cluster.data()).output().unwrap();
+        String::from_utf8(report.stdout).unwrap().contains("default/counter")
+    };
+    assert_eq!(is_named(), first_release() != Path::new(BIREME));
+    counters.kubectl.ok(&["delete", "pod", "counter", TIMEOUT]);
+    assert_eq!(counters.client.increment(&counters.run("counter", &manifest)), "4");
+    assert!(!is_named());
+}
+
+#[test]
 fn rollouts_keep_their_data_and_its_loss_must_be_accepted() {
     let mut counters = Counters::start();
-    // Only before 0.2.0 did each revision of a Rollout get a store of its own.
-    let version = Command::new(first_release()).arg("--version").output().unwrap().stdout;
-    let label = if version.starts_with(b"bireme 0.1.") { ARGO_LABEL } else { "revision" };
-    let old = ["web-5d4f8b7c9", "cart-5d4f8b7c9", "cart-6c7b9d8f4"].map(|name| counters.run_revision(name, label));
+    // Without the label of Argo Rollouts, each revision gets a store of its own.
+    let old = ["web-5d4f8b7c9", "cart-5d4f8b7c9", "cart-6c7b9d8f4"].map(|name| counters.run_revision(name, "revision"));
     assert_eq!([0, 1, 2, 2].map(|pod| counters.client.increment(&old[pod])), ["1", "1", "1", "2"]);
 
     counters.upgrade();

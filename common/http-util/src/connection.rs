@@ -18,6 +18,8 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 pub use seam::socket::Stream;
 
+use crate::preface::WholePreface;
+
 /// An error of any type.
 pub type BoxError = Box<dyn Error + Send + Sync>;
 
@@ -82,7 +84,7 @@ pub fn serve(
     stream: Stream,
     handler: Handler,
 ) -> BoxFuture<'_, Result<(), BoxError>> {
-    Box::pin(settings.serve_connection_with_upgrades(TokioIo::new(stream), handler))
+    Box::pin(settings.serve_connection_with_upgrades(TokioIo::new(WholePreface::new(stream)), handler))
 }
 
 /// Starts an HTTP/1.1 client on a stream.

@@ -2,5 +2,6 @@
 
 pub mod connection;
 pub mod headers;
+pub mod preface;
 pub mod proxy;
 pub mod s3;

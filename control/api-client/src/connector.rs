@@ -103,8 +103,8 @@ fn connector(config: &Config) -> Result<Connector, kube::Error> {
     };
     let unsupported = || kube::Error::ProxyProtocolUnsupported { proxy_url: Box::new(url.clone()) };
     // Splits the address of the proxy from its user and password.
-    let proxy = Matcher::builder().all(url.to_string()).build().intercept(&config.cluster_url);
-    let proxy = proxy.ok_or_else(unsupported)?;
+    let proxy = Matcher::builder().all(url.to_string()).build_strict().ok();
+    let proxy = proxy.and_then(|proxy| proxy.intercept(&config.cluster_url)).ok_or_else(unsupported)?;
     let address = proxy.uri().clone();
     let proxy_address = address.clone();
     let failed = move |source| BoxError::from(ProxyError { proxy: proxy_address.clone(), source });

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use http::Request;
 use http::header::UPGRADE;
+use http_util::preface::WholePreface;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -234,7 +235,7 @@ impl Listener {
                 Ok::<_, std::convert::Infallible>(reply)
             }
         });
-        let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
+        let connection = builder.serve_connection_with_upgrades(TokioIo::new(WholePreface::new(stream)), service);
         let mut connection = std::pin::pin!(connection);
         let result = tokio::select! {
             result = connection.as_mut() => result,

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use http::header::UPGRADE;
 use http::{Method, Request, Response, Version};
 use http_body::{Body, Frame, SizeHint};
+use http_util::preface::WholePreface;
 use hyper::body::Incoming;
 use hyper::service::Service;
 use hyper_util::rt::TokioIo;
@@ -131,7 +132,8 @@ impl ClientConnection {
         let stream =
             ClientStream { stream, connection: Arc::clone(self), encoder, timer, is_shut_down: false, _open: open };
         {
-            let mut served = pin!(http.serve_connection_with_upgrades(TokioIo::new(stream), service));
+            let mut served =
+                pin!(http.serve_connection_with_upgrades(TokioIo::new(WholePreface::new(stream)), service));
 
             // The timeout of hyper begins only when it has seen the version of HTTP.
             let first_request = poll_fn(|context| match served.as_mut().poll(context) {

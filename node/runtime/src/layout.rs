@@ -27,6 +27,11 @@ pub struct Layout {
     cgroup_root: String,
 }
 
+/// Returns the directory of all pods, given [`LocalConfig::run`].
+pub(crate) fn pods_in(run: &Path) -> PathBuf {
+    run.join("pods")
+}
+
 impl Layout {
     /// Returns the layout for a configuration.
     pub fn new(config: &LocalConfig) -> Layout {
@@ -39,7 +44,7 @@ impl Layout {
 
     /// Directory of all pods.
     pub fn pods(&self) -> PathBuf {
-        self.run.join("pods")
+        pods_in(&self.run)
     }
 
     /// Directory of one pod.

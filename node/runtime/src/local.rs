@@ -26,6 +26,7 @@ mod state;
 mod terminal;
 mod wasm_rootfs;
 mod id_allocation;
+pub mod outdated;
 mod watch;
 pub mod writable_layers;
 mod zygote;

@@ -7,14 +7,9 @@ use anyhow::Context;
 use registry_client::archive::{self, ExportedImage};
 use registry_client::image_builder::{WasmComponent, wasm_artifact};
 use registry_client::{BlobStore, Digest, RepositoryStore};
-use wit_bindgen_core::wit_parser::Resolve;
+use wit_parser::Resolve;
 
-/// The current packages, and the earlier versions that projects may still depend on.
-const SOURCES: [&str; 8] = [
-    include_str!("../../../wit/released/admission-1.1.0.wit"),
-    include_str!("../../../wit/released/cloud-1.0.0.wit"),
-    include_str!("../../../wit/released/controller-1.1.0.wit"),
-    include_str!("../../../wit/released/scheduler-1.1.0.wit"),
+const SOURCES: [&str; 4] = [
     include_str!("../../../wit/admission/admission.wit"),
     include_str!("../../../wit/cloud/cloud.wit"),
     include_str!("../../../wit/controller/controller.wit"),
@@ -40,7 +35,7 @@ impl Package {
         Ok(Self {
             repository: format!("{}/{}", package.name.namespace, package.name.name),
             version: package.name.version.as_ref().context("a WIT package has no version")?.to_string(),
-            binary: wit_component::encode(&resolve, id)?,
+            binary: wit_component::encode(&resolve, id, false)?,
             exports: package.worlds.keys().map(|world| resolve.id_of_name(id, world)).collect(),
         })
     }

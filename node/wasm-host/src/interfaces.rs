@@ -7,9 +7,11 @@ mod access_log;
 mod config;
 mod context;
 mod logging;
+mod named_imports;
 mod otel;
 mod secrets;
 pub mod spin_http;
+mod tls;
 pub mod unimplemented;
 mod variables;
 mod wasi_2023;
@@ -32,6 +34,8 @@ use wasmtime::component::{Component, InstancePre, Linker};
 pub use access_log::AccessLog;
 pub use context::HostContext;
 pub(crate) use context::open_backends;
+use named_imports::BackendInterface;
+pub use named_imports::selects_backend;
 
 use crate::ComponentState;
 
@@ -58,6 +62,7 @@ const ON_DEMAND: &[&[HostInterface]] = &[
     &[config::EARLIER_DRAFTS, logging::UNVERSIONED, secrets::VERSION_2],
     &[variables::SPIN_VARIABLES, variables::SPIN_VARIABLES_3],
     &[spin_http::OUTBOUND],
+    tls::INTERFACES,
     key_value::INTERFACES,
     sql::INTERFACES,
     blobs::INTERFACES,
@@ -127,12 +132,17 @@ pub fn link(base: &Linker<ComponentState>, component: &Component) -> wasmtime::R
     let component_type = component.component_type();
     let imports: Vec<&str> = component_type.imports(base.engine()).map(|(name, _)| name).collect();
     let has_dynamic_types = imports.iter().any(|name| otel::provides(name) || unimplemented::is_stubbed(name));
-    if needed_by(&imports).next().is_none() && !has_dynamic_types {
+    let named: Vec<(&str, &BackendInterface)> = component_type
+        .imports(base.engine())
+        .filter_map(|(label, import)| Some((label, BackendInterface::find(import.implements?)?)))
+        .collect();
+    if needed_by(&imports).next().is_none() && !has_dynamic_types && named.is_empty() {
         return base.instantiate_pre(component);
     }
 
     let mut linker = base.clone();
     add_to_linker(&mut linker, &imports)?;
+    named.iter().try_for_each(|(label, interface)| interface.link_as(&mut linker, label))?;
     unimplemented::link_imports(&mut linker, &component_type, &otel::provides, otel::link_function)?;
     unimplemented::stub_imports(&mut linker, &component_type, unimplemented::is_stubbed)?;
     linker.instantiate_pre(component)

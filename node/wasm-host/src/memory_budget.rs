@@ -27,6 +27,15 @@ const PROCESS_OVERHEAD: usize = 4 << 20;
 /// Bytes that a guest may pass to the host at once however low its limit is.
 const MIN_COPY: usize = 2 << 20;
 
+/// Maximum number of threads and blocked tasks of an instance. Each has a native stack.
+const MAX_STACKS: u32 = 10_000;
+
+/// Stacks that an instance may have however low its limit is.
+const MIN_STACKS: u32 = 64;
+
+/// Bytes of its native stack that a guest can use.
+const STACK_BYTES: usize = 512 << 10;
+
 /// Memory of all instances of a container.
 pub struct MemoryBudget {
     pub(crate) limit: usize,
@@ -103,6 +112,12 @@ impl MemoryBudget {
     /// Returns the maximum number of bytes that a guest may pass to the host at once.
     pub(crate) fn max_copy(&self) -> usize {
         if self.resident_set.is_some() { (self.limit / 16 * 7).max(MIN_COPY) } else { usize::MAX }
+    }
+
+    /// Returns the maximum number of stacks of an instance. Only a process of its own counts the pages that they use.
+    pub(crate) fn max_stacks(&self) -> u32 {
+        let fitting = u32::try_from(self.limit / STACK_BYTES).ok().filter(|_| self.resident_set.is_none());
+        fitting.map_or(MAX_STACKS, |fitting| fitting.clamp(MIN_STACKS, MAX_STACKS))
     }
 
     /// Returns the current and the total number of instances.

@@ -129,6 +129,10 @@ impl OutgoingHttp {
         self.shared.egress.network.services.as_ref()
     }
 
+    pub(crate) fn network(&self) -> Arc<dyn backends::Network> {
+        Arc::clone(&self.shared.egress.network) as _
+    }
+
     pub(crate) fn tracer(&self) -> &Tracer {
         &self.shared.egress.tracer
     }

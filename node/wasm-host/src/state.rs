@@ -38,6 +38,8 @@ pub struct ComponentState {
     pub(crate) environment: Arc<Environment>,
     has_open_directories: bool,
     http: WasiHttpCtx,
+    /// Created on first use.
+    pub(crate) tls: Option<wasmtime_wasi_tls::WasiTlsCtx>,
     /// The instance's resources.
     pub table: ResourceTable,
     /// State of a plugin; a container has none.
@@ -259,6 +261,7 @@ impl StoreFactory {
             redirected,
             listen_scope: self.listen_scope,
             http: WasiHttpCtx::new(),
+            tls: None,
             table,
             outgoing: self.outgoing.clone(),
             host: Arc::clone(&self.host),
@@ -268,6 +271,7 @@ impl StoreFactory {
         let mut store = Store::new(engine, state);
         store.limiter(|state| &mut state.limiter);
         store.set_max_component_handles(MAX_HANDLES);
+        store.set_max_fibers(self.budget.max_stacks());
         // The host copies the arguments of a call. With the guest's own copy, larger ones would get the container killed.
         store.set_hostcall_fuel(store.hostcall_fuel().min(self.budget.max_copy()));
         yield_each_tick(&mut store);

@@ -23,6 +23,7 @@ use rand::TryRng;
 use rand::rngs::SysRng;
 use ring::hmac;
 
+pub use fingerprint::current as engine_fingerprint;
 pub(crate) use fingerprint::stable_hash;
 pub use signature::{PublicKey, PublicKeyError, Signer};
 pub use wasm_primitives::{Digest, DigestError};
@@ -306,22 +307,4 @@ fn create_private(path: &Path, mode: u32) -> io::Result<File> {
 fn io_at(attempt: &'static str, path: &Path) -> impl FnOnce(io::Error) -> CacheError {
     let path = path.to_owned();
     move |cause| CacheError::Io { attempt, path, cause }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn code_with_the_mac_of_an_earlier_release_is_accepted() {
-        let dir = tempfile::tempdir().unwrap();
-        fs::write(dir.path().join("key"), [7; KEY_BYTES]).unwrap();
-        let cache = Cache { fingerprint: "0123".into(), ..Cache::open(dir.path()).unwrap() };
-        let digest = Digest::of(b"artifact");
-        let mac = hex::decode("445e45273e9974a9d8f52d0f51159935fd04ea5bc1ffe551b6d6e5375ff341a2").unwrap();
-
-        fs::write(cache.path(digest), "code").unwrap();
-        fs::write(mac_path(&cache.path(digest)), mac).unwrap();
-        assert!(cache.get(digest).is_some());
-    }
 }

@@ -5,7 +5,9 @@
 
 mod abi;
 mod child;
+mod features;
 mod functions;
+mod imports;
 mod limits;
 mod process_limits;
 
@@ -96,6 +98,9 @@ pub enum CompileError {
     /// The compiler refused the artifact.
     #[error("the artifact is not valid: {0}")]
     Invalid(String),
+    /// The artifact is valid, but needs these features.
+    #[error("the artifact uses WebAssembly features that are not supported ({0}): build it without them")]
+    Features(String),
     /// The CPU time limit was reached.
     #[error(
         "compiling took more than {0:?} of CPU time and was stopped: simplify the largest functions, or raise \
@@ -224,6 +229,7 @@ fn check_exit(status: ExitStatus, diagnostics: String, limits: Limits) -> Result
         (_, Some(Signal::SIGKILL)) => Err(CompileError::Killed),
         (_, Some(Signal::SIGXFSZ)) => Err(CompileError::Output(limits.output)),
         _ if out_of_memory => Err(CompileError::Memory(limits.memory)),
+        (Some(child::MISSING_FEATURES), _) => Err(CompileError::Features(diagnostics)),
         (Some(child::INVALID), _) => Err(CompileError::Invalid(diagnostics)),
         _ => Err(CompileError::Failed { status, diagnostics }),
     }

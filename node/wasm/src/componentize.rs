@@ -58,6 +58,7 @@ fn convert(mut module: Vec<u8>) -> Result<Vec<u8>, Cause> {
         allocator::remove_constructor_calls(&mut module)?;
     }
 
-    let encoder = ComponentEncoder::default().module(&module)?.validate(true);
+    let mut encoder = ComponentEncoder::default();
+    encoder.module(&module)?.validate(true);
     Ok(encoder.adapter(WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME, adapter)?.encode()?)
 }

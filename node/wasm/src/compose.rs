@@ -5,7 +5,7 @@ mod isolated;
 mod members;
 
 use std_ext::error_chain;
-use wac_graph::types::{Package, are_semver_compatible};
+use wac_graph::types::{ItemKind, Package, are_semver_compatible};
 use wac_graph::{CompositionGraph, EncodeOptions, NodeId, PackageId};
 
 use crate::inspect::inspect;
@@ -158,7 +158,8 @@ fn connect(
 ) -> Result<Vec<NodeId>, ComposeError> {
     let mut used = Vec::new();
     for import in import_names(graph, importer) {
-        let found = exporters.iter().find_map(|exporter| Some((exporter, find_export(graph, exporter, &import)?)));
+        let found =
+            exporters.iter().find_map(|exporter| Some((exporter, find_export(graph, importer, exporter, &import)?)));
         let Some((exporter, export)) = found else { continue };
 
         satisfy(graph, importer, &import, exporter, &export)?;
@@ -185,14 +186,30 @@ fn satisfy(
 }
 
 /// Returns the name of the export that may satisfy an import.
-fn find_export(graph: &CompositionGraph, exporter: &Instance<'_>, import: &str) -> Option<String> {
-    if !exporter.part.provides.is_none_or(|name| spin::names_import(name, import)) {
+fn find_export(
+    graph: &CompositionGraph,
+    importer: &Instance<'_>,
+    exporter: &Instance<'_>,
+    import: &str,
+) -> Option<String> {
+    let interface = interface_of(graph, importer, import);
+    let may_provide = |name| spin::names_import(name, import) || spin::names_import(name, interface);
+    if !exporter.part.provides.is_none_or(may_provide) {
         return None;
     }
 
     let exports = &graph.types()[graph[exporter.package].ty()].exports;
-    let compatible = || exports.keys().find(|export| are_semver_compatible(export, import));
-    exports.get_key_value(import).map(|(name, _)| name).or_else(compatible).cloned()
+    let exact = [import, interface].into_iter().find_map(|name| exports.get_key_value(name));
+    let compatible = || exports.keys().find(|export| are_semver_compatible(export, interface));
+    exact.map(|(name, _)| name).or_else(compatible).cloned()
+}
+
+/// Returns the name of an import, or the interface that it implements under a name of its own.
+fn interface_of<'a>(graph: &'a CompositionGraph, importer: &Instance<'_>, import: &'a str) -> &'a str {
+    match graph.types()[graph[importer.package].ty()].imports.get(import) {
+        Some(ItemKind::Instance(id)) if !import.contains(':') => graph.types()[*id].id.as_deref().unwrap_or(import),
+        _ => import,
+    }
 }
 
 fn import_names(graph: &CompositionGraph, instance: &Instance<'_>) -> Vec<String> {

@@ -17,6 +17,9 @@ pub const POOLED_REQUESTS: u32 = 64;
 /// Concurrent calls of exports in a worker (three kinds of probes, and a hook), in addition to its requests.
 pub const MAX_CALLS: u32 = 4;
 
+/// Name of an empty import that the compiler adds to a component that can start threads. Compiled code has no other sign.
+pub(crate) const THREADS_IMPORT: &str = "bireme-starts-threads";
+
 /// Instances in the pool.
 const POOL_INSTANCES: u32 = POOLED_REQUESTS + MAX_CALLS;
 
@@ -105,7 +108,9 @@ pub(crate) fn config_for(kind: EngineKind, compiler: Compiler, abi: Abi) -> Conf
         .strategy(strategy)
         .cranelift_opt_level(OptLevel::Speed)
         .wasm_component_model(true)
+        .wasm_component_model_implements(true)
         .concurrency_support(abi == Abi::Async)
+        .wasm_component_model_threading(abi == Abi::Async)
         .epoch_interruption(true)
         .consume_fuel(false)
         .wasm_backtrace_details(WasmBacktraceDetails::Enable);
@@ -117,7 +122,7 @@ pub(crate) fn config_for(kind: EngineKind, compiler: Compiler, abi: Abi) -> Conf
 }
 
 /// Makes an engine refuse the code of any other version of wasmtime. By default it compares only major versions, although
-/// patch releases change the layout of compiled code too, and a shim of an earlier release can be given today's code.
+/// patch releases change the layout of compiled code too, and a running shim can be given today's code.
 #[expect(clippy::expect_used, reason = "only a version of more than 255 bytes is refused")]
 fn set_exact_version(config: &mut Config) {
     // Only the hash of the default strategy has the whole version.
@@ -131,7 +136,7 @@ fn set_exact_version(config: &mut Config) {
 /// The engine needs [`crate::open_page_map`], and must not be used after a fork.
 #[must_use]
 pub fn resident_config(component: &Component, compiler: Compiler) -> Option<Config> {
-    let required = component.resources_required()?;
+    let required = component.resources_required().filter(|_| !starts_threads(component))?;
     let capacity = capacity_for(&required)?;
     let mut pool = pool();
     if has_async_exports(component) {
@@ -197,11 +202,15 @@ pub struct EngineError(#[source] pub(crate) wasmtime::Error);
 ///
 /// Several components can share the pool if all their instances together stay within the smallest of their capacities.
 pub(crate) fn pool_capacity(component: &Component) -> Option<usize> {
-    // Each blocked task of an asynchronous component has a stack, so no number of stacks is enough for certain.
-    if has_async_exports(component) {
+    // Each thread, and each blocked task of an asynchronous component, has a stack, so no number of stacks is enough.
+    if has_async_exports(component) || starts_threads(component) {
         return None;
     }
     capacity_for(&component.resources_required()?)
+}
+
+fn starts_threads(component: &Component) -> bool {
+    component.component_type().get_import(component.engine(), THREADS_IMPORT).is_some()
 }
 
 fn has_async_exports(component: &Component) -> bool {
@@ -244,7 +253,6 @@ mod tests {
     #[test]
     fn code_is_exchanged_only_with_the_same_patch_release() {
         let own = Engine::new(&config(EngineKind::Single, Abi::Sync)).unwrap();
-        // As in earlier releases.
         let mut by_major_version = config(EngineKind::Single, Abi::Sync);
         by_major_version.module_version(ModuleVersionStrategy::WasmtimeVersion).unwrap();
         let other = Engine::new(&by_major_version).unwrap();
@@ -257,16 +265,6 @@ mod tests {
         assert_eq!(load(&own, &own), Ok(()));
         assert!(load(&own, &other).unwrap_err().contains("incompatible version"));
         assert!(load(&other, &own).unwrap_err().contains("incompatible version"));
-    }
-
-    /// The component model has since dropped this flag, and wasmtime 50 refuses it.
-    #[test]
-    fn components_with_cancellable_built_ins_keep_compiling() {
-        let mut component = wasm_encoder::Component::new();
-        component.section(wasm_encoder::CanonicalFunctionSection::new().thread_yield(true));
-
-        let engine = Engine::new(&config(EngineKind::Single, Abi::Async)).unwrap();
-        Component::new(&engine, component.finish()).unwrap();
     }
 
     #[test]

@@ -5,6 +5,8 @@ mod preview1;
 mod type_only;
 mod unsupported;
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 use wasm_host::interfaces::spin_http::INBOUND_HTTP;
 use wasm_types::{BinaryFormat, EntryPoint};
@@ -15,7 +17,7 @@ pub(crate) use host::NEXT_HANDLER;
 pub use host::{MissingImport, missing_imports, unimplemented_imports, unprovided_imports};
 pub(crate) use host::{is_host_interface, is_wasi};
 pub(crate) use preview1::PREVIEW0;
-use type_only::TypeIndex;
+pub(crate) use type_only::TypeIndex;
 pub use unsupported::Unsupported;
 
 /// Magic number of every Wasm binary.
@@ -82,7 +84,7 @@ pub enum InspectError {
     #[error("the artifact is damaged or cut off at byte {offset} of {length}: push the .wasm file again")]
     Malformed {
         /// Position of the error.
-        offset: usize,
+        offset: u64,
         /// Length of the artifact.
         length: usize,
         /// Error of the parser.
@@ -180,9 +182,8 @@ fn read(bytes: &[u8], artifact: &mut Artifact) -> Result<(), InspectError> {
             Payload::ComponentImportSection(section) => {
                 for import in section {
                     let import = import.map_err(malformed)?;
-                    unsupported::check_import_name(&import.name)?;
                     if is_listed(&import, &types) {
-                        imports.push(import.name.name.to_owned());
+                        imports.push(interface_of(&import).to_owned());
                     }
                 }
             }
@@ -200,12 +201,23 @@ fn read(bytes: &[u8], artifact: &mut Artifact) -> Result<(), InspectError> {
     Ok(())
 }
 
+/// Converts positions of the parser to those in the bytes that it reads.
+pub(crate) fn byte_range(range: Range<u64>) -> Range<usize> {
+    let index = |position| usize::try_from(position).unwrap_or(usize::MAX);
+    index(range.start)..index(range.end)
+}
+
+/// Returns the name of an import, or the interface that it implements under a name of its own.
+pub(crate) fn interface_of<'a>(import: &ComponentImport<'a>) -> &'a str {
+    import.name.implements.unwrap_or(import.name.name)
+}
+
 /// Whether an import of a component belongs in [`Artifact::imports`].
 fn is_listed(import: &ComponentImport<'_>, types: &TypeIndex) -> bool {
     match import.ty {
         // A type needs no implementation.
         ComponentTypeRef::Type(_) => false,
-        ComponentTypeRef::Instance(index) if types.is_type_only(index) => host::is_own_interface(import.name.name),
+        ComponentTypeRef::Instance(index) if types.is_type_only(index) => host::is_own_interface(interface_of(import)),
         _ => true,
     }
 }

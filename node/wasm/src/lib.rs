@@ -33,7 +33,7 @@ mod tmp;
 
 pub mod worker;
 
-pub use cache::{Cache, CacheError, Digest, PublicKey, Signer};
+pub use cache::{Cache, CacheError, Digest, PublicKey, Signer, engine_fingerprint};
 pub use compile::{COMPILE_ROLE, CompileError, CompileLimits, child_main, compile};
 pub use componentize::{ConversionError, componentize, is_module, mark_as_component};
 pub use compose::{ComposeError, MAX_DEPENDENCIES, Part, compose, compose_isolated, imports_of_dependencies};

@@ -149,6 +149,9 @@ fn run_program<'a>(
     }
 }
 
+/// The message of wasmtime when an instance has its maximum number of stacks. That error has no type of its own.
+const STACK_LIMIT: &str = "store limit of fibers has been reached";
+
 /// Formats a trap with the cause first, in case the message is cut.
 pub(crate) fn trap_message(error: &wasmtime::Error) -> String {
     let cause = match error.downcast_ref::<ResourceTableError>() {
@@ -156,6 +159,10 @@ pub(crate) fn trap_message(error: &wasmtime::Error) -> String {
             "the guest holds {} files, streams, sockets, pollables and requests, which is the limit: drop unused ones",
             wasm_host::MAX_RESOURCES
         ),
+        None if error.root_cause().to_string() == STACK_LIMIT => {
+            "the guest has too many threads and blocked calls: start fewer, or in a dense pod raise its memory limit"
+                .to_owned()
+        }
         Some(_) | None => error.root_cause().to_string(),
     };
     shortened(match error.downcast_ref::<wasmtime::WasmBacktrace>() {

@@ -96,6 +96,7 @@ const CHECKS: &[Check] = &[
     ("AppArmor", app_armor),
     ("SELinux", selinux),
     ("WebAssembly", web_assembly),
+    ("Wasm pods", wasm_pods),
     ("disk writes", disk_writes),
     ("disk room", disk_room),
     ("memory", memory),
@@ -352,6 +353,19 @@ fn web_assembly(facts: &Facts) -> (String, Outcome) {
             why.clone(),
             missing("Wasm containers cannot start", "raise the virtual memory limit: ulimit -v unlimited"),
         ),
+    }
+}
+
+fn wasm_pods(facts: &Facts) -> (String, Outcome) {
+    match &facts.outdated_pods {
+        Ok(pods) if pods.is_empty() => ("none runs the engine of another release".to_owned(), Outcome::Fine),
+        Ok(pods) => {
+            let names = Vec::from_iter(pods.iter().map(String::as_str)).join(", ");
+            let cost = "these pods lack the fixes and features of the current engine";
+            let remedy = "replace them, for example with `kubectl rollout restart`".into();
+            (format!("the engine of another release runs {names}"), Outcome::Limited(Shortcoming { cost, remedy }))
+        }
+        Err(why) => (format!("unknown: {why}"), Outcome::Unchecked),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Gathers facts about a machine, without changing it.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener};
@@ -7,15 +8,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use anyhow::Context;
 use backup::status::{ScheduleStatus, StateError};
 use network::firewall::BlockedTraffic;
 use network::peers::PeerReport;
+use runtime::local::outdated::pods_with_another_engine;
 use runtime_contract::privileges::Privileges;
 
 use super::firewall;
 use super::peers::{self, PeerReportError};
 use super::sysctls::{self, SysctlState};
-use crate::roles::instance::holder;
+use crate::roles::instance::{self, Instance, holder};
 use crate::roles::leftovers;
 
 /// Number of measured writes; their median counts.
@@ -72,6 +75,8 @@ pub(super) struct Facts {
     pub(super) available_memory: Option<u64>,
     /// Whether the WebAssembly engine can be created, or why not.
     pub(super) wasm: Result<(), String>,
+    /// Pods of the data directory that run the engine of another release, or why they are unknown.
+    pub(super) outdated_pods: Result<BTreeSet<String>, String>,
     /// Remains of deleted clusters, or why they are unknown. Only root can see them.
     pub(super) leftovers: Result<Vec<String>, String>,
     /// Results of the backup schedule of the data directory if it has one, or why they are unknown.
@@ -118,10 +123,20 @@ impl Facts {
             peers: peers::read(data),
             available_memory: fs::read_to_string("/proc/meminfo").ok().and_then(|text| available(&text)),
             wasm: wasm::PreloadedEngines::new().map(drop).map_err(|error| error.to_string()),
+            outdated_pods: outdated_pods(data).map_err(|error| format!("{error:#}")),
             leftovers: leftovers(privileges, data),
             backups: ScheduleStatus::read(data),
         }
     }
+}
+
+fn outdated_pods(data: &Path) -> anyhow::Result<BTreeSet<String>> {
+    let path = instance::file(data);
+    let instance: Instance = match fs::read(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
+        read => serde_json::from_slice(&read.with_context(|| format!("cannot read {}", path.display()))?)?,
+    };
+    Ok(pods_with_another_engine(&instance.runtime_run_dir(), &wasm::engine_fingerprint()?)?)
 }
 
 fn leftovers(privileges: Privileges, data: &Path) -> Result<Vec<String>, String> {

@@ -60,7 +60,11 @@ impl IndexState {
         let (mut files, mut unreadable_files) = (Vec::new(), Vec::new());
         for id in backend.fetch_all(FileType::Index)? {
             match open.get_file::<IndexFile>(&id.into()) {
-                Ok(file) => files.push((id, file)),
+                Ok(mut file) => {
+                    // rustic has a second list of packs that the index does not offer.
+                    file.packs_to_delete.append(&mut file.packs_to_recover);
+                    files.push((id, file));
+                }
                 Err(_) => unreadable_files.push(id),
             }
         }
@@ -154,7 +158,7 @@ impl IndexState {
                 u64::from(blob.location.offset) + u64::from(blob.location.length) <= size
                     && seen.insert((blob.tpe, blob.id))
             });
-            (!blobs.is_empty()).then(|| IndexPack { id: pack.id, blobs, ..IndexPack::default() })
+            (!blobs.is_empty()).then(|| packs::index_pack(pack.id, blobs))
         };
         others.into_iter().filter_map(remainder).collect()
     }

@@ -1,7 +1,7 @@
 //! Backups with volumes, in a repository of restic's format. `rustic_core` chunks, compresses and encrypts the data.
 //!
 //! A backup is a set of snapshots that share a tag: one for each volume, and a last one with the cluster's own files, which
-//! makes the backup visible. An open repository holds one of restic's locks. Earlier releases and rustic take none, so unused
+//! makes the backup visible. An open repository holds one of restic's locks. rustic takes none, so unused
 //! data is first marked, and deleted a day later.
 //!
 //! All calls block. This crate knows no Kubernetes object, and reaches storage only through [`Storage`].

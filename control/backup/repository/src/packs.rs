@@ -77,8 +77,15 @@ impl Pack {
         content.extend_from_slice(&header);
         content.extend(length_of(&header)?.to_le_bytes());
         let id = repository.backend.add(FileType::Pack, content.into())?;
-        Ok(Some(IndexPack { id: id.into(), blobs, ..IndexPack::default() }))
+        Ok(Some(index_pack(id.into(), blobs)))
     }
+}
+
+/// Returns the entry of a pack in the index.
+pub(crate) fn index_pack(id: PackId, blobs: Vec<IndexBlob>) -> IndexPack {
+    let mut pack = IndexPack::default();
+    (pack.id, pack.blobs) = (id, blobs);
+    pack
 }
 
 fn length_of(bytes: &[u8]) -> io::Result<u32> {
@@ -102,7 +109,7 @@ pub(crate) fn read_header(backend: &Backend, cipher: &Cipher, id: PackId, size: 
     let Some(start) = start else { return Ok(None) };
 
     let blobs = read(start..end)?.and_then(|header| parse_header(&cipher.decrypt(&header)?));
-    Ok(blobs.map(|blobs| IndexPack { id, blobs, ..IndexPack::default() }).filter(|pack| pack.pack_size() == size))
+    Ok(blobs.map(|blobs| index_pack(id, blobs)).filter(|pack| pack.pack_size() == size))
 }
 
 fn take_number(bytes: &mut &[u8]) -> Option<u32> {

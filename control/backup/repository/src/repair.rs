@@ -1,8 +1,10 @@
 //! Makes the index match the packs, and replaces damaged packs with their intact parts.
 
+use std::collections::HashSet;
+
 use jiff::Timestamp;
 use rustic_core::FileType;
-use rustic_core::repofile::{IndexFile, IndexPack};
+use rustic_core::repofile::{IndexFile, IndexPack, PackId};
 
 use crate::cipher::hash;
 use crate::index::{Fault, IndexState, View};
@@ -43,7 +45,7 @@ impl Repository {
         downgraded.and_then(|()| self.reload()).map(|()| value)
     }
 
-    /// Repairs the index for the sake of restic and earlier releases, which would look for data in the lost packs.
+    /// Repairs the index for the sake of restic, which would look for data in the lost packs.
     pub(crate) fn repair_if_unlocked(&mut self, state: &IndexState) -> Result<()> {
         if !state.needs_repair() {
             return Ok(());
@@ -98,12 +100,32 @@ impl Repository {
         Ok(())
     }
 
+    /// Removes the marks for deletion from these packs. The library would move them to a list that restic does not know,
+    /// so that restic could neither restore their data nor keep it. Needs the exclusive lock.
+    pub(crate) fn unmark(&self, used: &HashSet<PackId>) -> Result<()> {
+        for (id, file) in IndexState::read(self)?.files {
+            let (marked, packs_to_delete): (Vec<_>, _) =
+                file.packs_to_delete.into_iter().partition(|it| used.contains(&it.id));
+            if !marked.is_empty() {
+                self.write_index(&IndexFile {
+                    packs: [file.packs, marked].concat(),
+                    packs_to_delete,
+                    ..IndexFile::default()
+                })?;
+                self.lock.confirm()?;
+                self.backend.delete(FileType::Index, &id)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Writes index files that list these packs.
     pub(crate) fn add_to_index(&self, packs: impl IntoIterator<Item = IndexPack>) -> Result<()> {
         let (mut file, mut blobs) = (IndexFile::default(), 0);
-        for pack in packs {
+        for mut pack in packs {
             blobs += pack.blobs.len();
-            file.packs.push(IndexPack { time: Some(Timestamp::now()), ..pack });
+            pack.time = Some(Timestamp::now());
+            file.packs.push(pack);
             if blobs >= INDEX_BLOBS_MAX {
                 self.write_index(&std::mem::take(&mut file))?;
                 blobs = 0;

@@ -25,7 +25,7 @@ pub(crate) const PARTIAL_TAG: &str = "bireme-partial";
 /// Tags of the last snapshot of a backup, followed by the cluster's ID, and by the number of missed volumes.
 pub(crate) const CLUSTER_TAG: &str = "bireme-cluster=";
 pub(crate) const MISSED_TAG: &str = "bireme-missed=";
-/// Tag of the last snapshot of a backup, followed by the number of its other snapshots. Earlier releases do not write it.
+/// Tag of the last snapshot of a backup, followed by the number of its other snapshots. Release 0.2.0 did not write it.
 pub(crate) const VOLUMES_TAG: &str = "bireme-volumes=";
 /// Tag of the last snapshot of an expired backup that has kept only some volumes. The others count as missed.
 pub(crate) const REDUCED_TAG: &str = "bireme-reduced";

@@ -254,8 +254,9 @@ impl Repository {
                 ));
             }
         }
+        self.unmark(&walker.used_packs)?;
         drop(walker);
-        self.forget_index();
+        self.survey()?;
 
         let options = PruneOptions::default();
         let plan = self.explain("find unused data", self.open.prune_plan(&options))?;

@@ -9,6 +9,7 @@ use api::status::Status;
 use axum::body::Body;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, Request, Response};
+use http_util::preface::WholePreface;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -41,7 +42,7 @@ impl Listener {
             std::future::ready(Ok::<_, Infallible>(respond(status.as_ref(), &request, peer)))
         });
         let builder = builder(HANDSHAKE_TIMEOUT);
-        let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
+        let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(WholePreface::new(stream)), service));
 
         let wait_ended = async { self.wait_status.subscribe().wait_for(Option::is_none).await.is_ok() };
         let result = tokio::select! {

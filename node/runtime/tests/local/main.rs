@@ -98,6 +98,7 @@ const CHECKS: &[Check] = &checks! {
     upgrades:
         shims_of_an_earlier_release_are_managed
         a_pod_with_another_wasm_engine_gets_a_new_sandbox
+        an_unsupported_shim_starts_no_further_container
         a_cri_sandbox_with_another_wasm_engine_is_not_ready
         only_a_shared_worker_of_the_same_binary_gets_containers
         a_shared_worker_with_another_wasm_engine_gets_no_containers

@@ -85,7 +85,9 @@ pub(crate) async fn a_pod_with_another_wasm_engine_gets_a_new_sandbox() {
     let pid = node.pid(&running).await;
 
     // Running containers stay, and Linux containers need no engine.
+    assert_eq!(outdated_pods(&node), 0);
     restart_with_another_engine(&mut node).await;
+    assert_eq!(outdated_pods(&node), 1);
     let linux = node.start_container(named("linux", shell_config("old", &busybox, "exit 4"))).await;
     assert_eq!(node.wait_for_exit(&linux).await.code, 4);
     assert_eq!(node.pid(&running).await, pid);
@@ -132,6 +134,7 @@ pub(crate) async fn a_shared_worker_with_another_wasm_engine_gets_no_containers(
     let new = node.start_container(default_config("b", &spin)).await;
     assert_ne!(node.pid(&new).await, pid);
     assert_eq!(node.pid(&old).await, pid);
+    assert_eq!(outdated_pods(&node), 1);
 }
 
 pub(crate) async fn only_a_shared_worker_of_the_same_binary_gets_containers() {
@@ -148,6 +151,24 @@ pub(crate) async fn only_a_shared_worker_of_the_same_binary_gets_containers() {
     restart_without_field(&mut node, "binary").await;
     let after = node.start_container(named("after", default_config("b", &spin))).await;
     assert_ne!(node.pid(&after).await, pid);
+}
+
+pub(crate) async fn an_unsupported_shim_starts_no_further_container() {
+    let mut node = Node::start().await;
+    let busybox = node.pull("busybox").await;
+    node.run_sandbox("old").await;
+    let running = node.start_container(shell_config("old", &busybox, AWAIT_RELEASE)).await;
+    let pid = node.pid(&running).await;
+
+    restart_without_field(&mut node, "protectsPaths").await;
+    let error = node.runtime.create_container(named("next", shell_config("old", &busybox, "true"))).await.unwrap_err();
+    assert!(matches!(error, RuntimeError::Start { reason: SANDBOX_OUTDATED, .. }), "{error}");
+    assert_eq!(node.pid(&running).await, pid);
+}
+
+fn outdated_pods(node: &Node) -> usize {
+    let engine = wasm::engine_fingerprint().unwrap();
+    runtime::local::outdated::pods_with_another_engine(&node.config.run, &engine).unwrap().len()
 }
 
 /// Restarts the runtime with the records of a release that did not name its engine.

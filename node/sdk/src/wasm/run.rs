@@ -151,8 +151,8 @@ fn compiled(dir: &Path, file: &Artifact, compiler: Compiler, defaults: &dyn Defa
         Compiler::Baseline => cache.get_or_compile_baseline(&exe, &file.path, digest, limits),
     };
     code.map_err(|error| {
-        let may_be_unsupported =
-            compiler == Compiler::Baseline && matches!(error, CacheError::Compile(CompileError::Invalid(_)));
+        let may_be_unsupported = compiler == Compiler::Baseline
+            && matches!(error, CacheError::Compile(CompileError::Invalid(_) | CompileError::Features(_)));
         let advice = if may_be_unsupported { UNSUPPORTED_BY_BASELINE } else { "" };
         anyhow::Error::new(error).context(format!("cannot compile {}{advice}", file.name))
     })

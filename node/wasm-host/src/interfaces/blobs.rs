@@ -6,7 +6,7 @@ mod wasi;
 mod wasi_values;
 mod wasmcloud;
 
-use super::HostInterface;
+use super::{BackendInterface, HostInterface};
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated from WIT")]
 mod bindings {
@@ -26,3 +26,5 @@ mod bindings {
 }
 
 pub(super) const INTERFACES: &[HostInterface] = &[wasi::INTERFACE, wasmcloud::INTERFACE];
+
+pub(super) const NAMED: &[BackendInterface] = &[wasi::BLOBSTORE, wasmcloud::BLOBSTORE];

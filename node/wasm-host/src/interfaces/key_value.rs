@@ -8,7 +8,7 @@ mod wasi_draft;
 mod wasi_draft2;
 mod wasmcloud;
 
-use super::HostInterface;
+use super::{BackendInterface, HostInterface};
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated from WIT")]
 mod bindings {
@@ -35,3 +35,5 @@ pub(super) const INTERFACES: &[HostInterface] = &[
     spin_v3::INTERFACE,
     wasmcloud::INTERFACE,
 ];
+
+pub(super) const NAMED: &[BackendInterface] = &[wasi_draft::STORE, wasi_draft2::STORE, wasmcloud::STORE];

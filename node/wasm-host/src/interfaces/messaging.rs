@@ -52,3 +52,5 @@ impl MessagingState {
         Arc::clone(pending).try_acquire_many_owned(u32::try_from(bytes + CALL_OVERHEAD).ok()?).ok()
     }
 }
+
+pub(super) const NAMED: &[super::BackendInterface] = &[wasmcloud_0_2::CONSUMER, wasmcloud_0_3::CONSUMER];

@@ -21,7 +21,7 @@ mod wasmcloud_draft;
 mod wasmcloud_parameters;
 mod wasmcloud_results;
 
-use super::HostInterface;
+use super::{BackendInterface, HostInterface};
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated from WIT")]
 mod bindings {
@@ -53,3 +53,6 @@ pub(super) const INTERFACES: &[HostInterface] = &[
     wasmcloud::WASMCLOUD_POSTGRES,
     wasmcloud_draft::WASMCLOUD_POSTGRES_DRAFT,
 ];
+
+pub(super) const NAMED: &[BackendInterface] =
+    &[wasmcloud::QUERY, wasmcloud::PREPARED, wasmcloud_draft::QUERY, wasmcloud_draft::PREPARED];

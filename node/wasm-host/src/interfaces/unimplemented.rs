@@ -23,8 +23,8 @@ const PACKAGES: [&str; 9] = [
 const WASMCLOUD_PACKAGES: [&str; 8] =
     ["blobstore", "bus", "host", "keyvalue", "messaging", "postgres", "runtime", "secrets"];
 
-/// Suffix of the release candidate of WASI 0.3, which Spin's world imports in addition to the release. The
-/// compiler renames its implemented interfaces, but cached code of earlier releases of Bireme still has these names.
+/// Suffix of the release candidate of WASI 0.3, which Spin's world imports in addition to the release. The compiler
+/// renames its implemented interfaces.
 const RELEASE_CANDIDATE: &str = "@0.3.0-rc-2026-03-15";
 
 /// Defines a function, given the name of its interface, its own name and its type.

@@ -28,7 +28,10 @@ impl Hasher for StableHasher {
 
 /// Returns the fingerprint of this build on this processor. Wasmtime's hash includes settings that depend on the
 /// processor, such as its vector extensions.
-pub(super) fn current() -> Result<String, EngineError> {
+///
+/// # Errors
+/// No engine can be created.
+pub fn current() -> Result<String, EngineError> {
     let engine = |abi| Engine::new(&config(EngineKind::Compile, abi)).map_err(EngineError);
     let engines = [engine(Abi::Sync)?, engine(Abi::Async)?];
     Ok(stable_hash(&engines.each_ref().map(Engine::precompile_compatibility_hash)))

@@ -19,6 +19,7 @@ pub(super) fn precompile(
         return sync_engine.precompile_module(bytes);
     }
 
+    let bytes = &super::imports::prepare(bytes)?;
     let bytes = &release_candidates::rename(bytes, artifact)?;
 
     // The host's side of an interface can be asynchronous even if the component uses no asynchronous feature.

@@ -8,13 +8,14 @@ use std::sync::Arc;
 use confinement::seccomp::{Filter, compiler_profile};
 use confinement::{ConfinementError, Policy};
 use std_ext::error_chain;
+use wasm_host::Abi;
 use wasm_types::BinaryFormat;
 use wasmtime::Engine;
 
-use super::BASELINE_ARGUMENT;
 use super::abi::precompile;
 use super::functions::FunctionCache;
 use super::process_limits::Limits;
+use super::{BASELINE_ARGUMENT, features};
 use crate::componentize::{componentize, is_module};
 use crate::engine::{Compiler, EngineKind, config_for};
 use crate::inspect::inspect;
@@ -24,6 +25,9 @@ pub(super) const INVALID: i32 = 3;
 
 /// Exit code of a child that could not open its files or confine itself.
 const UNPREPARED: i32 = 4;
+
+/// Exit code for a valid artifact that needs further features; their names are on standard error.
+pub(super) const MISSING_FEATURES: i32 = 5;
 
 /// Number of arguments that are [`Limits`].
 const LIMIT_ARGUMENTS: usize = 4;
@@ -44,8 +48,14 @@ pub fn child_main() -> i32 {
         Ok(prepared) => prepared,
         Err(reason) => return fail_with(UNPREPARED, &reason),
     };
-    if let Err(reason) = compile_stdin(&limits, compiler, incremental.as_ref()) {
-        return fail_with(INVALID, &reason);
+    let mut bytes = Vec::new();
+    if let Err(reason) = compile_stdin(&mut bytes, &limits, compiler, incremental.as_ref()) {
+        let engine = Engine::new(&config_for(EngineKind::Compile, compiler, Abi::Async));
+        let missing = engine.map(|engine| features::missing(&bytes, engine.get_wasm_features())).unwrap_or_default();
+        return match missing.as_slice() {
+            [] => fail_with(INVALID, &reason),
+            names => fail_with(MISSING_FEATURES, &names.join(", ")),
+        };
     }
 
     match incremental.map_or(Ok(()), |Incremental { functions, output }| functions.write(output)) {
@@ -78,14 +88,18 @@ fn confine(limits: &Limits) -> Result<(), ConfinementError> {
     limits.confine(&Policy::isolated(&Filter::compile(&compiler_profile())?.keeping_speculation()))
 }
 
-/// Compiles standard input to standard output.
-fn compile_stdin(limits: &Limits, compiler: Compiler, incremental: Option<&Incremental>) -> Result<(), String> {
-    let mut bytes = Vec::new();
-    std::io::stdin().lock().take(limits.input).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
-    let mut artifact = inspect(&bytes).map_err(|error| error.to_string())?;
-    if artifact.form == BinaryFormat::Component && is_module(&bytes) {
-        bytes = componentize(bytes).map_err(|error| format!("{:#}", wasmtime::Error::from(error)))?;
-        artifact = inspect(&bytes).map_err(|error| error.to_string())?;
+/// Reads standard input into `bytes`, and compiles it to standard output.
+fn compile_stdin(
+    bytes: &mut Vec<u8>,
+    limits: &Limits,
+    compiler: Compiler,
+    incremental: Option<&Incremental>,
+) -> Result<(), String> {
+    std::io::stdin().lock().take(limits.input).read_to_end(bytes).map_err(|error| error.to_string())?;
+    let mut artifact = inspect(bytes).map_err(|error| error.to_string())?;
+    if artifact.form == BinaryFormat::Component && is_module(bytes) {
+        *bytes = componentize(std::mem::take(bytes)).map_err(|error| format!("{:#}", wasmtime::Error::from(error)))?;
+        artifact = inspect(bytes).map_err(|error| error.to_string())?;
     }
 
     let new_engine = |abi| {
@@ -95,7 +109,7 @@ fn compile_stdin(limits: &Limits, compiler: Compiler, incremental: Option<&Incre
         }
         Engine::new(&config)
     };
-    let code = precompile(&bytes, &artifact, new_engine).map_err(|error| format!("{error:#}"))?;
+    let code = precompile(bytes, &artifact, new_engine).map_err(|error| format!("{error:#}"))?;
 
     let mut output = std::io::stdout().lock();
     output.write_all(&code).and_then(|()| output.flush()).map_err(|error| error.to_string())

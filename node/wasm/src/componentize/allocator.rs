@@ -72,7 +72,7 @@ fn outermost_calls(
             Operator::Block { .. } | Operator::Loop { .. } | Operator::If { .. } => depth += 1,
             Operator::End => depth = depth.saturating_sub(1),
             Operator::Call { function_index } if depth == 0 && is_selected(function_index) => {
-                calls.push(start..operators.original_position());
+                calls.push(crate::inspect::byte_range(start..operators.original_position()));
             }
             _ => {}
         }

@@ -70,7 +70,10 @@ pub(super) fn modernize(module: &[u8]) -> Result<Vec<u8>, Cause> {
             }
             other => {
                 if let Some((id, range)) = other.as_section() {
-                    renamed.section(&RawSection { id, data: module.get(range).ok_or("the module is cut off")? });
+                    renamed.section(&RawSection {
+                        id,
+                        data: module.get(crate::inspect::byte_range(range)).ok_or("the module is cut off")?,
+                    });
                 }
             }
         }
@@ -86,6 +89,6 @@ fn embed_world(mut module: Vec<u8>, items: &str) -> Result<Vec<u8>, Cause> {
     let package = resolve.push_str("module.wit", &format!("package bireme:spin; world module {{ {items} }}"))?;
 
     let world = resolve.select_world(&[package], None)?;
-    wit_component::embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)?;
+    wit_component::embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8, false)?;
     Ok(module)
 }

@@ -9,12 +9,14 @@ use std::collections::BTreeMap;
 
 use wasm_encoder::{
     BlockType, CodeSection, ConstExpr, DataSection, EntityType, ExportKind, ExportSection, FunctionSection,
-    ImportSection, InstructionSink, MemArg, MemorySection, MemoryType, Module, NameMap, NameSection, TypeSection,
-    ValType,
+    ImportSection, InstructionSink, MemArg, MemArgTarget, MemorySection, MemoryType, Module, NameMap, NameSection,
+    TypeSection, ValType,
 };
 use wit_component::{ComponentEncoder, DecodedWasm, StringEncoding, embed_component_metadata};
 use wit_parser::abi::{AbiVariant, FlatTypes, WasmType};
-use wit_parser::{Function, Handle, InterfaceId, Resolve, Type, TypeDefKind, TypeId, TypeOwner, WorldItem, WorldKey};
+use wit_parser::{
+    Function, Handle, InterfaceId, Resolve, Type, TypeDefKind, TypeId, TypeOwner, WorldId, WorldItem, WorldKey,
+};
 
 use super::Cause;
 use results::{Results, definition};
@@ -42,7 +44,8 @@ pub(super) fn component(importer: &[u8], denied: &[String]) -> Result<Vec<u8>, C
     let mut builder = ModuleBuilder {
         resolve: &resolve,
         exported: BTreeMap::from_iter(interfaces),
-        results: Results::new(&resolve),
+        results: Results::new(&resolve, world)?,
+        world,
         intrinsics: Vec::new(),
         functions: Vec::new(),
     };
@@ -59,13 +62,14 @@ pub(super) fn component(importer: &[u8], denied: &[String]) -> Result<Vec<u8>, C
     }
 
     let mut module = builder.finish()?;
-    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)?;
+    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8, false)?;
     Ok(ComponentEncoder::default().merge_imports_based_on_semver(false).module(&module)?.validate(true).encode()?)
 }
 
 /// The core module of the component.
 struct ModuleBuilder<'a> {
     resolve: &'a Resolve,
+    world: WorldId,
     /// The denied interfaces, with their names. The component defines their resources.
     exported: BTreeMap<InterfaceId, String>,
     results: Results<'a>,
@@ -90,7 +94,7 @@ struct ExportedFunction {
 
 impl ModuleBuilder<'_> {
     fn add(&mut self, interface: Option<&str>, function: &Function) {
-        let signature = self.resolve.wasm_signature(AbiVariant::GuestExport, function);
+        let signature = self.resolve.wasm_signature(self.world, AbiVariant::GuestExport, function);
         let mut body = wasm_encoder::Function::new([]);
         let code = &mut body.instructions();
         if !signature.indirect_params {
@@ -106,7 +110,8 @@ impl ModuleBuilder<'_> {
                             code.i32_const(address).local_get(local).i32_store(MemArg {
                                 offset,
                                 align: 2,
-                                memory_index: 0,
+                                target: MemArgTarget::Memory(0),
+                                ordering: None,
                             });
                         }
                     }
@@ -140,7 +145,7 @@ impl ModuleBuilder<'_> {
         let mut flat = FlatTypes::new(&mut storage);
         for param in &function.params {
             let local = index(flat.to_vec().len());
-            self.resolve.push_flat(&param.ty, &mut flat);
+            self.resolve.push_flat(self.world, &param.ty, &mut flat);
 
             if let Some(destructor) = self.destructor(param.ty) {
                 code.local_get(local).call(destructor);

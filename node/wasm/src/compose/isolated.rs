@@ -9,7 +9,7 @@ use wasmparser::{ComponentAlias, ComponentExternalKind, ComponentInstance, Compo
 
 use super::{
     Cause, ComposeError, Instance, MAX_DEPENDENCIES, Part, denial, encode, export_names, find_export, import_names,
-    instantiate, satisfy,
+    instantiate, interface_of, satisfy,
 };
 
 /// The interface that middleware exports, and imports from the next handler.
@@ -86,7 +86,8 @@ fn connect_dependencies(graph: &mut CompositionGraph, members: &mut [Member<'_>]
 
         for import in import_names(graph, &importer.instance) {
             let mut permitted = exporters.iter().filter(|exporter| importer.inherits().includes(exporter.inherits()));
-            let found = permitted.find_map(|exporter| Some((exporter.instance, export_for(graph, exporter, &import)?)));
+            let found = permitted
+                .find_map(|exporter| Some((exporter.instance, export_for(graph, importer, exporter, &import)?)));
             let Some((exporter, export)) = found else { continue };
 
             satisfy(graph, &importer.instance, &import, &exporter, &export)?;
@@ -99,9 +100,9 @@ fn connect_dependencies(graph: &mut CompositionGraph, members: &mut [Member<'_>]
 }
 
 /// Returns the export with which a dependency satisfies an import.
-fn export_for(graph: &CompositionGraph, exporter: &Member<'_>, import: &str) -> Option<String> {
+fn export_for(graph: &CompositionGraph, importer: &Member<'_>, exporter: &Member<'_>, import: &str) -> Option<String> {
     let Some(Dependency { name, export: Some(export), .. }) = exporter.dependency else {
-        return find_export(graph, &exporter.instance, import);
+        return find_export(graph, &importer.instance, &exporter.instance, import);
     };
     let is_named = if name.contains('@') { name == import } else { names_import(name, import) };
     is_named.then(|| export.clone())
@@ -122,7 +123,8 @@ fn isolate(graph: &mut CompositionGraph, member: &Member<'_>) -> Result<(), Comp
 
     let types = graph.types();
     let unconnected = types[graph[package].ty()].imports.iter().filter(|(name, _)| !member.connected.contains(name));
-    let denied = unconnected.filter(|(name, kind)| !member.inherits().allows(name) && !is_only_data(types, **kind));
+    let is_inherited = |name: &str| member.inherits().allows(interface_of(graph, &member.instance, name));
+    let denied = unconnected.filter(|(name, kind)| !is_inherited(name) && !is_only_data(types, **kind));
     let denied: Vec<String> = denied.map(|(name, _)| name.clone()).collect();
     if denied.is_empty() {
         return Ok(());

@@ -62,7 +62,7 @@ fn read_instances(component: &[u8]) -> Result<(Vec<Entry<'_>>, Option<usize>), B
                 for import in section {
                     let import = import?;
                     let is_instance = matches!(import.ty, ComponentTypeRef::Instance(_));
-                    instances.extend(is_instance.then_some(Entry::Import(import.name.name)));
+                    instances.extend(is_instance.then_some(Entry::Import(crate::inspect::interface_of(&import))));
                 }
             }
             Payload::ComponentAliasSection(section) => {

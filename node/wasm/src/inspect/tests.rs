@@ -198,9 +198,7 @@ fn only_the_release_candidates_that_spin_runs_are_entry_points() {
 }
 
 #[test]
-fn named_imports_are_refused() {
-    check_unsupported(
-        r#"(component (import "cache" (implements "wasi:keyvalue/store@0.2.0-draft") (instance)))"#,
-        "imports wasi:keyvalue/store@0.2.0-draft under the name \"cache\"",
-    );
+fn a_named_import_is_listed_as_its_interface() {
+    let text = r#"(component (import "cache" (implements "wasi:keyvalue/store@0.2.0-draft") (instance)))"#;
+    assert_eq!(inspect(&wat::parse_str(text).unwrap()).unwrap().imports, ["wasi:keyvalue/store@0.2.0-draft"]);
 }

@@ -7,15 +7,20 @@ use wasmparser::{
 
 /// The type index space of a component: for each type, whether it is an interface that has only types.
 #[derive(Debug, Default)]
-pub(super) struct TypeIndex(Vec<bool>);
+pub(crate) struct TypeIndex(Vec<bool>);
 
 impl TypeIndex {
     pub(super) fn is_type_only(&self, index: u32) -> bool {
         self.0.get(index as usize).is_some_and(|is_type_only| *is_type_only)
     }
 
+    /// Returns the index that the next type gets.
+    pub(crate) fn next(&self) -> u32 {
+        u32::try_from(self.0.len()).unwrap_or(u32::MAX)
+    }
+
     /// Adds the types that a section of the component introduces.
-    pub(super) fn add(&mut self, payload: &Payload<'_>) -> wasmparser::Result<()> {
+    pub(crate) fn add(&mut self, payload: &Payload<'_>) -> wasmparser::Result<()> {
         match payload {
             Payload::ComponentTypeSection(section) => {
                 for definition in section.clone() {

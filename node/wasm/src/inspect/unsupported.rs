@@ -1,7 +1,7 @@
 //! Valid artifacts that workers do not run. They are refused by name, before anything is compiled.
 
 use wasm_types::BinaryFormat;
-use wasmparser::{ComponentExternName, Payload, TypeRef};
+use wasmparser::{Payload, TypeRef};
 
 use super::Artifact;
 use crate::release_candidates::released_name;
@@ -21,7 +21,7 @@ pub enum Unsupported {
     /// Shared memory, or the import that starts a thread.
     #[error(
         "the artifact uses threads (shared memory), which are not supported: build it for a target without threads, \
-         such as wasm32-wasip1 or wasm32-wasip2"
+         such as wasm32-wasip2, or with the cooperative threads of WASI 0.3"
     )]
     Threads,
     /// This handler, in a module without embedded types.
@@ -41,17 +41,6 @@ pub enum Unsupported {
          with an SDK for the released WASI 0.2 or 0.3"
     )]
     ReleaseCandidate(String),
-    /// An interface that is imported under another name.
-    #[error(
-        "the component imports {interface} under the name {name:?} (`implements`), which is not supported: import the \
-         interface under its own name"
-    )]
-    NamedImport {
-        /// Name of the import.
-        name: String,
-        /// Interface that it implements.
-        interface: String,
-    },
 }
 
 /// Whether a section defines or imports a shared memory.
@@ -71,12 +60,6 @@ pub(super) fn has_shared_memory(payload: &Payload<'_>) -> wasmparser::Result<boo
         _ => {}
     }
     Ok(found)
-}
-
-pub(super) fn check_import_name(import: &ComponentExternName<'_>) -> Result<(), Unsupported> {
-    import.implements.map_or(Ok(()), |interface| {
-        Err(Unsupported::NamedImport { name: import.name.to_owned(), interface: interface.to_owned() })
-    })
 }
 
 /// Checks the names of the imports and exports.

@@ -88,7 +88,7 @@ impl Instance {
     pub(super) fn is_reusable(&mut self) -> bool {
         match &mut self.kind {
             InstanceKind::Component(instance) => {
-                !instance.store.data_mut().table.iter_mut().any(|entry| entry.is::<KeptObject>())
+                !instance.store.data_mut().table.iter_mut().any(|(_, entry)| entry.entry().is::<KeptObject>())
             }
             InstanceKind::Policy(instance) => instance.is_reusable,
         }

@@ -54,7 +54,7 @@ impl KeptObject {
 }
 
 fn kept_objects(state: &mut ComponentState) -> impl Iterator<Item = &mut KeptObject> {
-    state.table.iter_mut().filter_map(|entry| entry.downcast_mut())
+    state.table.iter_mut().filter_map(|(_, entry)| entry.into_entry_mut().downcast_mut())
 }
 
 /// Checks that a guest may get further objects of this size.

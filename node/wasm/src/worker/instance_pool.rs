@@ -76,13 +76,15 @@ pub(super) struct InstanceLimits {
 impl Instance {
     /// Whether a response body is unfinished.
     pub(super) fn has_unfinished_body(&mut self) -> bool {
-        self.has_open_body || self.store.data_mut().table.iter_mut().any(|entry| entry.is::<HostOutgoingBody>())
+        self.has_open_body
+            || self.store.data_mut().table.iter_mut().any(|(_, entry)| entry.entry().is::<HostOutgoingBody>())
     }
 
     /// Whether it has resources of a request or response that a client may still wait for. They end with the instance.
     fn holds_client_resources(&mut self) -> bool {
         self.has_unfinished_body()
-            || self.store.data_mut().table.iter_mut().any(|entry| {
+            || self.store.data_mut().table.iter_mut().any(|(_, entry)| {
+                let entry = entry.entry();
                 entry.is::<HostResponseOutparam>()
                     || entry.is::<HostIncomingRequest>()
                     || entry.is::<HostIncomingBody>()

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use http::{Request, Response};
 use http_body_util::BodyExt;
+use http_util::preface::WholePreface;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -371,7 +372,7 @@ async fn serve_connection<S: HttpServer>(
         }
     });
 
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(WholePreface::new(stream)), service));
     let closable = async {
         tokio::select! {
             _ = closing.changed() => false,

@@ -51,6 +51,16 @@ pub(crate) fn invalid_code_returns_the_compilers_message() {
     }
 }
 
+pub(crate) fn a_feature_that_is_off_is_named() {
+    for (text, feature) in [
+        ("(module (memory 1 (pagesize 1)))", "(custom-page-sizes)"),
+        ("(component (type (list u8 4)) (type (stream u8)) (type (map string u8)))", "(cm-fixed-length-lists)"),
+    ] {
+        let message = check(text, CompileLimits::default()).unwrap_err().to_string();
+        assert!(message.contains(feature), "{message}");
+    }
+}
+
 pub(crate) fn oversized_artifacts_are_rejected() {
     let result = check("(module)", CompileLimits { input: 7, ..CompileLimits::default() });
     assert!(matches!(result, Err(CompileError::TooLarge { size: 8, limit: 7 })), "{result:?}");

@@ -12,7 +12,7 @@ use crate::sql::assert_contains;
 use crate::support::{TestEnv, fixture, spec};
 use crate::worker::Worker;
 
-fn read(guest: &str) -> Vec<u8> {
+pub(crate) fn read(guest: &str) -> Vec<u8> {
     std::fs::read(fixture(guest)).unwrap()
 }
 
@@ -30,11 +30,11 @@ fn write(env: &TestEnv, root: &[u8], composition: &Composition<Vec<u8>>) -> Stri
 
 /// The functions of [`command`] that run its guest.
 const PARENT: &str = "(call $own)";
-const DEPENDENCY: &str = "(call $library)";
+pub(crate) const DEPENDENCY: &str = "(call $library)";
 const BOTH: &str = "(i32.or (call $own) (call $library))";
 
 /// Writes a command that has a guest twice: as a part of itself, and as a dependency that inherits `items`.
-fn command(env: &TestEnv, guest: &str, items: &[&str], calls: &str) -> String {
+pub(crate) fn command(env: &TestEnv, guest: &str, items: &[&str], calls: &str) -> String {
     let guest = read(guest);
     let run = inspect(&guest).unwrap().exports.into_iter().find(|name| name.starts_with("wasi:cli/run@")).unwrap();
     let signature = if run.contains("@0.3.") { "async (result (result))" } else { "(result (result))" };
@@ -60,7 +60,7 @@ fn command(env: &TestEnv, guest: &str, items: &[&str], calls: &str) -> String {
 }
 
 /// Runs a command, and returns both of its outputs.
-fn run(env: &TestEnv, command: &str, arguments: &[&str], adjust: impl FnOnce(&mut WorkerSpec)) -> String {
+pub(crate) fn run(env: &TestEnv, command: &str, arguments: &[&str], adjust: impl FnOnce(&mut WorkerSpec)) -> String {
     let mut spec = spec(command);
     spec.args.extend(arguments.iter().map(ToString::to_string));
     adjust(&mut spec);
@@ -124,7 +124,7 @@ fn forwarder() -> Vec<u8> {
         (func (export "wasi:http/handler@0.3.0#handle") (param i32) (result i32)
           (call $next (local.get 0) (i32.const 8)) (i32.const 8)))"#;
     let mut module = wat::parse_str(text).unwrap();
-    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8).unwrap();
+    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8, false).unwrap();
     ComponentEncoder::default().module(&module).unwrap().encode().unwrap()
 }
 

@@ -47,7 +47,7 @@ pub(crate) fn run(text: &str, memory_limit: Option<u64>) -> WorkerExit {
 }
 
 /// Writes `http-cases` with a further, nested component that has these fields, and returns its path.
-fn server_with(env: &TestEnv, fields: &str) -> String {
+pub(crate) fn server_with(env: &TestEnv, fields: &str) -> String {
     const COMPONENT_SECTION: u8 = 4;
     const INSTANCE_SECTION: u8 = 5;
     let mut bytes = std::fs::read(fixture("http-cases.wasm")).unwrap();

@@ -21,6 +21,7 @@ mod http;
 mod instance_reuse;
 mod load;
 mod messaging;
+mod named_imports;
 mod otel;
 mod overhead;
 mod parallel;
@@ -36,6 +37,7 @@ mod sql;
 mod storage;
 mod streams;
 mod support;
+mod threads;
 mod tls;
 mod unimplemented;
 mod worker;
@@ -195,6 +197,13 @@ fn worker_trials() -> Vec<Trial> {
         command::unprivileged_worker_loads_its_code,
         command::missing_interface_is_reported,
         features::commands_use_the_engines_default_features,
+        threads::a_command_runs_threads_up_to_the_limit,
+        threads::a_server_with_threads_does_not_share_the_stacks_of_a_pool,
+        named_imports::each_name_has_its_own_backend_and_needs_its_own_grant,
+        named_imports::a_dependency_gets_a_named_import_only_if_it_inherits_its_interface,
+        named_imports::an_export_of_the_interface_satisfies_a_named_import,
+        tls::a_guest_starts_tls_with_the_cas_of_its_container,
+        compile::a_feature_that_is_off_is_named,
         features::gc_heap_counts_against_the_memory_limit,
         features::pool_holds_all_requests_of_a_complex_component,
         features::component_that_exceeds_the_pool_runs_without_it,

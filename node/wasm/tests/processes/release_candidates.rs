@@ -35,7 +35,7 @@ fn october_guest(env: &TestEnv) -> String {
 
     let text = include_str!("release_candidates/october.wat").replace("@rc", "@0.2.0-rc-2023-10-18");
     let mut module = wat::parse_str(text).unwrap();
-    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8).unwrap();
+    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8, false).unwrap();
     write(env, &ComponentEncoder::default().module(&module).unwrap().encode().unwrap())
 }
 

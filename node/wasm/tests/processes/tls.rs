@@ -1,4 +1,4 @@
-//! Outgoing HTTP over TLS.
+//! Outgoing HTTP over TLS, and `wasi:tls`.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -12,6 +12,8 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use tempfile::NamedTempFile;
 
 use crate::http::{post, serve};
+use crate::support::{TestEnv, spec};
+use crate::worker::Worker;
 
 /// Name in the certificate.
 const NAME: &str = "localhost";
@@ -71,4 +73,17 @@ pub(crate) fn tls_certificate_must_match_the_host() {
     let refused = called("127.0.0.1");
     assert_eq!(refused, "ErrorCode::TlsCertificateError");
     server.worker.wait_for_stderr(&format!("the TLS certificate of 127.0.0.1:{port} is not trusted"));
+}
+
+pub(crate) fn a_guest_starts_tls_with_the_cas_of_its_container() {
+    let (env, port) = (TestEnv::new(), tls_server(&certificate().0));
+    let answer = |name: &str| {
+        let mut spec = spec("tls-client.wasm");
+        spec.args.extend([port.to_string(), name.to_owned()]);
+        spec.grants.sockets = true;
+        Worker::start(&spec, env.compiled("tls-client.wasm")).wait_exit().stdout
+    };
+
+    assert!(answer(NAME).ends_with("secret"), "{}", answer(NAME));
+    assert!(answer("example.com").contains("not valid for name"), "{}", answer("example.com"));
 }

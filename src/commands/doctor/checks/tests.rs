@@ -37,6 +37,7 @@ fn machine() -> Facts {
         has_running_node: false,
         firewall: Ok((Vec::new(), false)),
         peers: Ok(None),
+        outdated_pods: Ok([].into()),
         available_memory: Some(1 << 34),
         wasm: Ok(()),
         leftovers: Ok(Vec::new()),
@@ -89,6 +90,7 @@ fn each_missing_fact_limits_or_prevents_a_cluster() {
     check(|facts| facts.port = Err("Address already in use".to_owned()), &[], &["port"]);
     let conflict = PeerReport { key_conflicts: vec!["b".to_owned()], ..PeerReport::default() };
     check(|facts| facts.peers = Ok(Some(conflict)), &["other nodes"], &[]);
+    check(|facts| facts.outdated_pods = Ok(["shop/web".to_owned()].into()), &["Wasm pods"], &[]);
     check(|facts| facts.pids = Some(1000), &["processes"], &[]);
 }
 

@@ -7,6 +7,7 @@
 
 mod temporary_file;
 mod vfs;
+mod write_ahead_log;
 
 use std::ffi::{CString, c_int};
 use std::marker::PhantomData;

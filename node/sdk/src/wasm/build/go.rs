@@ -38,19 +38,25 @@ impl super::Toolchain for Go {
         command.env("GOOS", "wasip1").env("GOARCH", "wasm");
         // The first build notes the checksums of libraries.
         command.args(["build", "-trimpath", "-mod=mod", "-o"]).arg(&output);
-        let world = project.join("wit");
-        if !world.is_dir() {
+        let wit = project.join("wit");
+        if !wit.is_dir() {
             tools::run(command.args(["-ldflags=-s -w", "."]), project)?;
             return Ok(std::fs::read(output)?);
         }
-        let (resolve, world) = super::read_world(&world)?;
-        write_bindings(&mut resolve.clone(), world, &module_name(project)?, &project.join(BINDINGS))?;
+        let (mut resolve, world) = super::read_world(&wit)?;
+        write_bindings(&mut resolve, world, &module_name(project)?, &project.join(BINDINGS))?;
         // The bindings allocate memory by a function of Go's runtime before that has started, which the linker checks.
         command.args(["-buildmode=c-shared", "-ldflags=-s -w -checklinkname=0"]).args(self.overlay(scratch)?);
         command.arg(format!("./{BINDINGS}"));
         tools::run(&mut command, project)?;
         let mut linked = std::fs::read(output)?;
-        wit_component::embed_component_metadata(&mut linked, &resolve, world, StringEncoding::UTF8)?;
+
+        // The generator's types are those of another version of the parser.
+        let name = &resolve.worlds[world].name;
+        let mut resolve = wit_parser::Resolve::default();
+        let (package, _) = resolve.push_path(&wit)?;
+        let world = resolve.select_world(&[package], Some(name))?;
+        wit_component::embed_component_metadata(&mut linked, &resolve, world, StringEncoding::UTF8, false)?;
         Ok(linked)
     }
 }
@@ -90,19 +96,21 @@ fn write_bindings(
     module: &str,
     dir: &Path,
 ) -> anyhow::Result<()> {
-    let options = wit_bindgen_go::Opts {
-        pkg_name: Some(format!("{module}/{BINDINGS}")),
-        export_pkg_name: Some(module.to_owned()),
-        ..Default::default()
-    };
+    let bindings = format!("{module}/{BINDINGS}");
+    let options = wit_bindgen_go::Opts { pkg_name: Some(bindings.clone()), quiet: true, ..Default::default() };
     let mut files = Files::default();
     options.build().generate(resolve, world, &mut files)?;
     let main = format!("package main\n\nimport _ \"{module}/{BINDINGS}/wit_exports\"\n\nfunc main() {{}}\n");
     files.push("main.go", main.as_bytes());
+
     for (name, bytes) in files.iter() {
-        let path = dir.join(name);
+        // The generator expects the project's own packages among its files, in directories for imports and exports.
+        let bytes = String::from_utf8_lossy(bytes)
+            .replace(&format!("\"{bindings}/imports/"), &format!("\"{bindings}/"))
+            .replace(&format!("\"{bindings}/exports/"), &format!("\"{module}/"));
+        let path = dir.join(name.trim_start_matches("imports/").trim_start_matches("exports/"));
         let write =
-            || path.parent().map_or(Ok(()), std::fs::create_dir_all).and_then(|()| std::fs::write(&path, bytes));
+            || path.parent().map_or(Ok(()), std::fs::create_dir_all).and_then(|()| std::fs::write(&path, &bytes));
         write().with_context(|| format!("cannot write {}", path.display()))?;
     }
     Ok(())

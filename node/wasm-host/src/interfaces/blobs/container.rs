@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::Arc;
 
 use backends::blobs::{BlobStore, Content, ObjectMetadata};
-use backends::config::DEFAULT_LABEL;
 use futures::StreamExt;
 use wasm_types::AccessKind;
 
@@ -38,13 +37,13 @@ impl fmt::Debug for Container {
 }
 
 impl Container {
-    /// Checks the grant of a container, and opens the store.
-    pub(super) async fn granted(host: &HostContext, name: String) -> Result<Self> {
+    /// Checks the grant of a container, and opens the store with this label.
+    pub(super) async fn granted(host: &HostContext, label: &str, name: String) -> Result<Self> {
         check_name("the container's name", &name, MAX_CONTAINER_NAME)?;
         let is_granted = host.grants.blob_containers.iter().any(|granted| granted == "*" || *granted == name);
         host.access.check(AccessKind::Blobs, &name, is_granted)?;
 
-        let store = Box::pin(host.backends.blobs(DEFAULT_LABEL)).await?;
+        let store = Box::pin(host.backends.blobs(label)).await?;
         Ok(Self { name, store, buffers: host.buffers.clone() })
     }
 

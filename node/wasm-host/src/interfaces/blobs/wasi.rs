@@ -4,25 +4,25 @@ use backends::blobs::ObjectMetadata;
 use wasmtime::component::{HasSelf, Resource, ResourceTable};
 
 use super::bindings::wasi::blobstore::types::{ContainerMetadata, ObjectId};
-use super::bindings::wasi::blobstore::{blobstore, container, types};
+use super::bindings::wasi::blobstore::{container, types};
 use super::container::{Container, Listing};
 use super::wasi_values::{IncomingValue, OutgoingValue};
 use crate::ComponentState;
-use crate::interfaces::HostInterface;
+use crate::interfaces::named_imports::Import;
 use crate::interfaces::storage::StorageError;
+use crate::interfaces::{BackendInterface, HostInterface};
 
 pub(super) const INTERFACE: HostInterface = HostInterface {
-    names: &[
-        "wasi:blobstore/types@0.2.0-draft",
-        "wasi:blobstore/container@0.2.0-draft",
-        "wasi:blobstore/blobstore@0.2.0-draft",
-    ],
+    names: &["wasi:blobstore/types@0.2.0-draft", "wasi:blobstore/container@0.2.0-draft", BLOBSTORE.name],
     link: |linker| {
         types::add_to_linker::<_, HasSelf<_>>(linker, |state| state)?;
         container::add_to_linker::<_, HasSelf<_>>(linker, |state| state)?;
-        blobstore::add_to_linker::<_, HasSelf<_>>(linker, |state| state)
+        BLOBSTORE.link(linker)
     },
 };
+
+pub(super) const BLOBSTORE: BackendInterface =
+    BackendInterface { name: "wasi:blobstore/blobstore@0.2.0-draft", define };
 
 fn get<'a, T: 'static>(table: &'a mut ResourceTable, handle: &Resource<T>) -> Result<&'a mut T, StorageError> {
     Ok(table.get_mut(handle)?)
@@ -32,39 +32,42 @@ fn push<T: Send + 'static>(table: &mut ResourceTable, resource: T) -> Result<Res
     table.push(resource).map_err(|error| error.to_string())
 }
 
-impl blobstore::Host for ComponentState {
-    /// An existing container is no error, because replicas race to create it.
-    async fn create_container(&mut self, name: String) -> Result<Resource<Container>, String> {
-        let container = Container::granted(&self.host, name).await?;
-        container.create().await?;
-        push(&mut self.table, container)
-    }
-
-    async fn get_container(&mut self, name: String) -> Result<Resource<Container>, String> {
-        let container = Container::granted(&self.host, name).await?;
-        container.created_at().await?;
-        push(&mut self.table, container)
-    }
-
-    async fn delete_container(&mut self, name: String) -> Result<(), String> {
-        Ok(Container::granted(&self.host, name).await?.delete().await?)
-    }
-
-    async fn container_exists(&mut self, name: String) -> Result<bool, String> {
-        Ok(Container::granted(&self.host, name).await?.exists().await?)
-    }
-
-    async fn copy_object(&mut self, from: ObjectId, to: ObjectId) -> Result<(), String> {
-        let source = Container::granted(&self.host, from.container).await?;
-        let target = Container::granted(&self.host, to.container).await?;
-        Ok(source.copy(&from.object, &target, &to.object).await?)
-    }
-
-    async fn move_object(&mut self, from: ObjectId, to: ObjectId) -> Result<(), String> {
-        let source = Container::granted(&self.host, from.container).await?;
-        let target = Container::granted(&self.host, to.container).await?;
-        Ok(source.rename(from.object, &target, &to.object).await?)
-    }
+fn define(import: &mut Import<'_>) -> wasmtime::Result<()> {
+    // An existing container is no error, because replicas race to create it.
+    import.blocking("create-container", |state, label, (name,)| {
+        Box::pin(async move {
+            let container = Container::granted(&state.host, label, name).await?;
+            container.create().await?;
+            push(&mut state.table, container)
+        })
+    })?;
+    import.blocking("get-container", |state, label, (name,)| {
+        Box::pin(async move {
+            let container = Container::granted(&state.host, label, name).await?;
+            container.created_at().await?;
+            push(&mut state.table, container)
+        })
+    })?;
+    import.blocking::<_, Result<_, String>>("delete-container", |state, label, (name,)| {
+        Box::pin(async move { Ok(Container::granted(&state.host, label, name).await?.delete().await?) })
+    })?;
+    import.blocking::<_, Result<_, String>>("container-exists", |state, label, (name,)| {
+        Box::pin(async move { Ok(Container::granted(&state.host, label, name).await?.exists().await?) })
+    })?;
+    import.blocking::<_, Result<_, String>>("copy-object", |state, label, (from, to): (ObjectId, ObjectId)| {
+        Box::pin(async move {
+            let source = Container::granted(&state.host, label, from.container).await?;
+            let target = Container::granted(&state.host, label, to.container).await?;
+            Ok(source.copy(&from.object, &target, &to.object).await?)
+        })
+    })?;
+    import.blocking::<_, Result<_, String>>("move-object", |state, label, (from, to): (ObjectId, ObjectId)| {
+        Box::pin(async move {
+            let source = Container::granted(&state.host, label, from.container).await?;
+            let target = Container::granted(&state.host, label, to.container).await?;
+            Ok(source.rename(from.object, &target, &to.object).await?)
+        })
+    })
 }
 
 impl container::Host for ComponentState {}

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use backends::blobs::ObjectMetadata;
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt};
 use wasmtime::StoreContextMut;
 use wasmtime::component::{
@@ -12,27 +13,26 @@ use wasmtime::component::{
 };
 
 use super::bindings::wasmcloud::blobstore::types::{ContainerMetadata, Error, ObjectId};
-use super::bindings::wasmcloud::blobstore::{blobstore, container, types};
+use super::bindings::wasmcloud::blobstore::{container, types};
 use super::container::Container;
 use super::upload::Upload;
 use crate::ComponentState;
-use crate::interfaces::HostInterface;
+use crate::interfaces::named_imports::Import;
 use crate::interfaces::storage::{ChunkProducer, StorageError};
+use crate::interfaces::{BackendInterface, HostInterface};
 
 const NANOSECONDS_PER_SECOND: u64 = 1_000_000_000;
 
 pub(super) const INTERFACE: HostInterface = HostInterface {
-    names: &[
-        "wasmcloud:blobstore/types@0.1.0",
-        "wasmcloud:blobstore/container@0.1.0",
-        "wasmcloud:blobstore/blobstore@0.1.0",
-    ],
+    names: &["wasmcloud:blobstore/types@0.1.0", "wasmcloud:blobstore/container@0.1.0", BLOBSTORE.name],
     link: |linker| {
         types::add_to_linker::<_, HasSelf<_>>(linker, |state| state)?;
         container::add_to_linker::<_, HasSelf<_>>(linker, |state| state)?;
-        blobstore::add_to_linker::<_, HasSelf<_>>(linker, |state| state)
+        BLOBSTORE.link(linker)
     },
 };
+
+pub(super) const BLOBSTORE: BackendInterface = BackendInterface { name: "wasmcloud:blobstore/blobstore@0.1.0", define };
 
 impl From<StorageError> for Error {
     fn from(error: StorageError) -> Self {
@@ -48,9 +48,9 @@ impl From<StorageError> for Error {
     }
 }
 
-async fn granted(accessor: &Accessor<ComponentState>, name: String) -> Result<Container, StorageError> {
+async fn granted(accessor: &Accessor<ComponentState>, label: &str, name: String) -> Result<Container, StorageError> {
     let host = accessor.with(|mut access| Arc::clone(&access.get().host));
-    Container::granted(&host, name).await
+    Container::granted(&host, label, name).await
 }
 
 fn get(accessor: &Accessor<ComponentState>, handle: &Resource<Container>) -> Result<Container, StorageError> {
@@ -70,42 +70,51 @@ fn new_stream<T: Lower + Lift + Send + Sync + 'static>(
 }
 
 impl types::Host for ComponentState {}
-impl blobstore::Host for ComponentState {}
 impl container::Host for ComponentState {}
 
-impl blobstore::HostWithStore<ComponentState> for HasSelf<ComponentState> {
-    async fn create_container(accessor: &Accessor<ComponentState>, name: String) -> Result<Resource<Container>, Error> {
-        let container = granted(accessor, name).await?;
-        if container.exists().await? {
-            return Err(Error::ContainerAlreadyExists);
-        }
-        container.create().await?;
-        push(accessor, container)
-    }
+/// Converts a call whose errors are all for the guest.
+fn infallible<'a, T>(
+    call: impl Future<Output = Result<T, Error>> + Send + 'a,
+) -> BoxFuture<'a, wasmtime::Result<Result<T, Error>>> {
+    Box::pin(async { Ok(call.await) })
+}
 
-    async fn get_container(accessor: &Accessor<ComponentState>, name: String) -> Result<Resource<Container>, Error> {
-        let container = granted(accessor, name).await?;
-        container.created_at().await?;
-        push(accessor, container)
-    }
-
-    async fn delete_container(accessor: &Accessor<ComponentState>, name: String) -> Result<(), Error> {
-        Ok(granted(accessor, name).await?.delete().await?)
-    }
-
-    async fn container_exists(accessor: &Accessor<ComponentState>, name: String) -> Result<bool, Error> {
-        Ok(granted(accessor, name).await?.exists().await?)
-    }
-
-    async fn copy_object(accessor: &Accessor<ComponentState>, from: ObjectId, to: ObjectId) -> Result<(), Error> {
-        let (source, target) = (granted(accessor, from.container).await?, granted(accessor, to.container).await?);
-        Ok(source.copy(&from.object, &target, &to.object).await?)
-    }
-
-    async fn move_object(accessor: &Accessor<ComponentState>, from: ObjectId, to: ObjectId) -> Result<(), Error> {
-        let (source, target) = (granted(accessor, from.container).await?, granted(accessor, to.container).await?);
-        Ok(source.rename(from.object, &target, &to.object).await?)
-    }
+fn define(import: &mut Import<'_>) -> wasmtime::Result<()> {
+    import.concurrent("create-container", |accessor, label, (name,)| {
+        infallible(async move {
+            let container = granted(accessor, label, name).await?;
+            if container.exists().await? {
+                return Err(Error::ContainerAlreadyExists);
+            }
+            container.create().await?;
+            push(accessor, container)
+        })
+    })?;
+    import.concurrent("get-container", |accessor, label, (name,)| {
+        infallible(async move {
+            let container = granted(accessor, label, name).await?;
+            container.created_at().await?;
+            push(accessor, container)
+        })
+    })?;
+    import.concurrent("delete-container", |accessor, label, (name,)| {
+        infallible(async move { Ok(granted(accessor, label, name).await?.delete().await?) })
+    })?;
+    import.concurrent("container-exists", |accessor, label, (name,)| {
+        infallible(async move { Ok(granted(accessor, label, name).await?.exists().await?) })
+    })?;
+    import.concurrent("copy-object", |accessor, label, (from, to): (ObjectId, ObjectId)| {
+        infallible(async move {
+            let source = granted(accessor, label, from.container).await?;
+            Ok(source.copy(&from.object, &granted(accessor, label, to.container).await?, &to.object).await?)
+        })
+    })?;
+    import.concurrent("move-object", |accessor, label, (from, to): (ObjectId, ObjectId)| {
+        infallible(async move {
+            let source = granted(accessor, label, from.container).await?;
+            Ok(source.rename(from.object, &granted(accessor, label, to.container).await?, &to.object).await?)
+        })
+    })
 }
 
 impl container::HostContainer for ComponentState {
@@ -242,7 +251,7 @@ impl<D> StreamConsumer<D> for UploadConsumer {
         };
 
         let mut source = source.as_direct(store);
-        let bytes = source.remaining();
+        let bytes = source.remaining()?;
         let length = bytes.len().min(capacity);
         if self.0.write(&bytes[..length]).is_err() {
             return Poll::Ready(Ok(StreamResult::Dropped));

@@ -41,6 +41,14 @@ impl Bucket {
         Ok(Self(Box::pin(host.backends.key_value_or_default(granted_label(host, label)?)).await?))
     }
 
+    /// Opens a store for a named import. Each import has stores of its own, whose labels begin with its name.
+    pub(super) async fn open_for_import(host: &HostContext, import: &str, identifier: &str) -> Result<Self> {
+        match identifier {
+            "" | DEFAULT_LABEL => Self::open_or_create(host, import).await,
+            _ => Self::open_or_create(host, &format!("{import}.{identifier}")).await,
+        }
+    }
+
     /// Returns the bucket of an asynchronous call, and reserves memory for `bytes` of arguments.
     pub(super) fn for_call(
         accessor: &Accessor<ComponentState>,

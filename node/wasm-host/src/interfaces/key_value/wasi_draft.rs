@@ -6,8 +6,8 @@ use super::bindings::wasi::keyvalue0_2_0_draft::store::{Error, KeyResponse};
 use super::bindings::wasi::keyvalue0_2_0_draft::{atomics, batch, store};
 use super::bucket::Bucket;
 use crate::ComponentState;
-use crate::interfaces::HostInterface;
 use crate::interfaces::storage::StorageError;
+use crate::interfaces::{BackendInterface, HostInterface};
 
 pub(super) const INTERFACE: HostInterface = HostInterface {
     names: &["wasi:keyvalue/store@0.2.0-draft", "wasi:keyvalue/atomics@0.2.0-draft", "wasi:keyvalue/batch@0.2.0-draft"],
@@ -15,6 +15,19 @@ pub(super) const INTERFACE: HostInterface = HostInterface {
         store::add_to_linker::<_, HasSelf<_>>(linker, |state| state)?;
         atomics::add_to_linker::<_, HasSelf<_>>(linker, |state| state)?;
         batch::add_to_linker::<_, HasSelf<_>>(linker, |state| state)
+    },
+};
+
+pub(super) const STORE: BackendInterface = BackendInterface {
+    name: "wasi:keyvalue/store@0.2.0-draft",
+    define: |import| {
+        store::add_to_linker_instance::<_, HasSelf<_>>(&mut import.instance, |state| state)?;
+        import.blocking("open", |state, label, (identifier,): (String,)| {
+            Box::pin(async move {
+                let bucket = Bucket::open_for_import(&state.host, label, &identifier).await?;
+                Ok::<_, Error>(state.table.push(PagedBucket { bucket, next_page: None })?)
+            })
+        })
     },
 };
 

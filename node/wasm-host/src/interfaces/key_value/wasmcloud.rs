@@ -11,8 +11,8 @@ use super::bindings::wasmcloud::keyvalue::types::{Error, KeyResponse, SetOptions
 use super::bindings::wasmcloud::keyvalue::{atomics, batch, cas, store, types};
 use super::bucket::{Bucket, entries_size};
 use crate::ComponentState;
-use crate::interfaces::HostInterface;
 use crate::interfaces::storage::{StorageError, list_size};
+use crate::interfaces::{BackendInterface, HostInterface};
 
 /// Longest time to live: a century. Longer ones are shortened, so that no backend's clock overflows.
 const MAX_TTL: Duration = Duration::from_hours(100 * 365 * 24);
@@ -31,6 +31,20 @@ pub(super) const INTERFACE: HostInterface = HostInterface {
         atomics::add_to_linker::<_, HasSelf<_>>(linker, |state| state)?;
         cas::add_to_linker::<_, HasSelf<_>>(linker, |state| state)?;
         batch::add_to_linker::<_, HasSelf<_>>(linker, |state| state)
+    },
+};
+
+pub(super) const STORE: BackendInterface = BackendInterface {
+    name: "wasmcloud:keyvalue/store@0.2.0",
+    define: |import| {
+        store::add_to_linker_instance::<_, HasSelf<_>>(&mut import.instance, |state| state)?;
+        import.concurrent("open", |accessor, label, (identifier,): (String,)| {
+            Box::pin(async move {
+                let host = accessor.with(|mut access| Arc::clone(&access.get().host));
+                let bucket = Bucket::open_for_import(&host, label, &identifier).await.map_err(Error::from);
+                Ok(bucket.and_then(|bucket| Ok(accessor.with(|mut access| access.get().table.push(bucket))?)))
+            })
+        })
     },
 };
 

@@ -81,8 +81,8 @@ impl<T> StreamConsumer<T> for Collector {
     ) -> Poll<wasmtime::Result<StreamResult>> {
         let Some((body, _)) = &mut self.0 else { return Poll::Ready(Ok(StreamResult::Dropped)) };
         let mut source = source.as_direct(store);
-        let length = source.remaining().len();
-        if let Err(error) = body.append(source.remaining()) {
+        let length = source.remaining()?.len();
+        if let Err(error) = body.append(source.remaining()?) {
             self.finish(Err(error));
             return Poll::Ready(Ok(StreamResult::Dropped));
         }

@@ -26,15 +26,19 @@ pub(super) enum SendError {
 }
 
 /// Sends the messages of one instance.
-pub(super) struct Consumer {
+pub(super) struct Consumer<'a> {
     host: Arc<HostContext>,
+    /// Label of the broker.
+    label: &'a str,
     /// Reply subject of the message that the instance handles, which needs no grant.
     reply_to: Option<String>,
 }
 
-impl Consumer {
-    pub(super) fn new(state: &ComponentState) -> Self {
-        Self { host: Arc::clone(&state.host), reply_to: state.messaging.reply_to.clone() }
+impl<'a> Consumer<'a> {
+    pub(super) fn new(state: &ComponentState, label: &'a str) -> Self {
+        // Messages arrive only from the default broker.
+        let reply_to = state.messaging.reply_to.clone().filter(|_| label == DEFAULT_LABEL);
+        Self { host: Arc::clone(&state.host), label, reply_to }
     }
 
     pub(super) async fn publish(self, message: Message) -> Result<(), SendError> {
@@ -65,7 +69,7 @@ impl Consumer {
     }
 
     fn broker(&self) -> Result<Arc<dyn Broker>, SendError> {
-        self.host.backends.broker(DEFAULT_LABEL).map_err(SendError::Configuration)
+        self.host.backends.broker(self.label).map_err(SendError::Configuration)
     }
 }
 

@@ -4,15 +4,13 @@ use std::time::Duration;
 
 use backends::messaging::Message;
 use wasmtime::Store;
-use wasmtime::component::HasSelf;
 
 use super::consumer::Consumer;
 use super::handler::Handled;
 use crate::ComponentState;
-use crate::interfaces::HostInterface;
+use crate::interfaces::{BackendInterface, HostInterface};
 pub(super) use bindings::MessagingPre;
-use bindings::wasmcloud::messaging::consumer;
-use bindings::wasmcloud::messaging::types::{self, BrokerMessage};
+use bindings::wasmcloud::messaging::types::BrokerMessage;
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated from WIT")]
 mod bindings {
@@ -24,24 +22,29 @@ mod bindings {
     });
 }
 
+const TYPES: &str = "wasmcloud:messaging/types@0.2.0";
+
 pub(super) const INTERFACE: HostInterface = HostInterface {
-    names: &["wasmcloud:messaging/types@0.2.0", "wasmcloud:messaging/consumer@0.2.0"],
-    link: |linker| bindings::Messaging::add_to_linker::<_, HasSelf<_>>(linker, |state| state),
+    names: &[TYPES, CONSUMER.name],
+    link: |linker| {
+        linker.instance(TYPES)?;
+        CONSUMER.link(linker)
+    },
 };
 
-impl types::Host for ComponentState {}
-
-impl consumer::Host for ComponentState {
-    async fn request(&mut self, subject: String, body: Vec<u8>, timeout_ms: u32) -> Result<BrokerMessage, String> {
-        let reply = Consumer::new(self).request(subject, body, Duration::from_millis(timeout_ms.into())).await;
-        reply.map(lower).map_err(|error| error.to_string())
-    }
-
-    async fn publish(&mut self, message: BrokerMessage) -> Result<(), String> {
-        let BrokerMessage { subject, body, reply_to } = message;
-        Consumer::new(self).publish(Message { subject, body, reply_to }).await.map_err(|error| error.to_string())
-    }
-}
+pub(super) const CONSUMER: BackendInterface = BackendInterface {
+    name: "wasmcloud:messaging/consumer@0.2.0",
+    define: |import| {
+        import.blocking("request", |state, label, (subject, body, timeout_ms): (_, _, u32)| {
+            let reply = Consumer::new(state, label).request(subject, body, Duration::from_millis(timeout_ms.into()));
+            Box::pin(async { reply.await.map(lower).map_err(|error| error.to_string()) })
+        })?;
+        import.blocking("publish", |state, label, (BrokerMessage { subject, body, reply_to },)| {
+            let published = Consumer::new(state, label).publish(Message { subject, body, reply_to });
+            Box::pin(async { published.await.map_err(|error| error.to_string()) })
+        })
+    },
+};
 
 fn lower(message: Message) -> BrokerMessage {
     BrokerMessage { subject: message.subject, body: message.body, reply_to: message.reply_to }

@@ -12,9 +12,8 @@ use super::body::{BodyError, read_body};
 use super::consumer::{Consumer, SendError};
 use super::handler::Handled;
 use crate::ComponentState;
-use crate::interfaces::HostInterface;
+use crate::interfaces::{BackendInterface, HostInterface};
 pub(super) use bindings::MessagingPre;
-use bindings::wasmcloud::messaging::consumer;
 use bindings::wasmcloud::messaging::types::{self, BrokerMessage, Error, HandleMessageError};
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated from WIT")]
@@ -27,44 +26,54 @@ mod bindings {
 }
 
 pub(super) const INTERFACE: HostInterface = HostInterface {
-    names: &["wasmcloud:messaging/types@0.3.0", "wasmcloud:messaging/consumer@0.3.0"],
-    link: |linker| bindings::Messaging::add_to_linker::<_, HasSelf<ComponentState>>(linker, |state| state),
+    names: &["wasmcloud:messaging/types@0.3.0", CONSUMER.name],
+    link: |linker| {
+        types::add_to_linker::<_, HasSelf<ComponentState>>(linker, |state| state)?;
+        CONSUMER.link(linker)
+    },
+};
+
+pub(super) const CONSUMER: BackendInterface = BackendInterface {
+    name: "wasmcloud:messaging/consumer@0.3.0",
+    define: |import| {
+        import.concurrent("request", |store, label, parameters| Box::pin(request(store, label, parameters)))?;
+        import.concurrent("publish", |store, label, (message,)| Box::pin(publish(store, label, message)))
+    },
 };
 
 impl types::Host for ComponentState {}
 
-impl consumer::Host for ComponentState {}
+async fn request(
+    store: &Accessor<ComponentState>,
+    label: &str,
+    (subject, body, timeout_ms): (String, StreamReader<u8>, Option<u32>),
+) -> wasmtime::Result<Result<BrokerMessage, Error>> {
+    let body = match read_body(store, body, subject.len()).await? {
+        Ok(body) => body,
+        Err(error) => return Ok(Err(error.into())),
+    };
 
-impl<T: Send> consumer::HostWithStore<T> for HasSelf<ComponentState> {
-    async fn request(
-        store: &Accessor<T, Self>,
-        subject: String,
-        body: StreamReader<u8>,
-        timeout_ms: Option<u32>,
-    ) -> wasmtime::Result<Result<BrokerMessage, Error>> {
-        let body = match read_body(store, body, subject.len()).await? {
-            Ok(body) => body,
-            Err(error) => return Ok(Err(error.into())),
-        };
-
-        let timeout = timeout_ms.map_or(OPERATION_TIMEOUT, |timeout| Duration::from_millis(timeout.into()));
-        let consumer = store.with(|mut store| Consumer::new(store.get()));
-        match consumer.request(subject, body.bytes, timeout).await {
-            Ok(reply) => store.with(|store| lower(store, reply)).map(Ok),
-            Err(error) => Ok(Err(error.into())),
-        }
+    let timeout = timeout_ms.map_or(OPERATION_TIMEOUT, |timeout| Duration::from_millis(timeout.into()));
+    let consumer = store.with(|mut store| Consumer::new(store.get(), label));
+    match consumer.request(subject, body.bytes, timeout).await {
+        Ok(reply) => store.with(|store| lower(store, reply)).map(Ok),
+        Err(error) => Ok(Err(error.into())),
     }
+}
 
-    async fn publish(store: &Accessor<T, Self>, message: BrokerMessage) -> wasmtime::Result<Result<(), Error>> {
-        let BrokerMessage { subject, body, reply_to } = message;
-        let body = match read_body(store, body, subject.len() + reply_to.as_ref().map_or(0, String::len)).await? {
-            Ok(body) => body,
-            Err(error) => return Ok(Err(error.into())),
-        };
+async fn publish(
+    store: &Accessor<ComponentState>,
+    label: &str,
+    message: BrokerMessage,
+) -> wasmtime::Result<Result<(), Error>> {
+    let BrokerMessage { subject, body, reply_to } = message;
+    let body = match read_body(store, body, subject.len() + reply_to.as_ref().map_or(0, String::len)).await? {
+        Ok(body) => body,
+        Err(error) => return Ok(Err(error.into())),
+    };
 
-        let consumer = store.with(|mut store| Consumer::new(store.get()));
-        Ok(consumer.publish(Message { subject, body: body.bytes, reply_to }).await.map_err(Error::from))
-    }
+    let consumer = store.with(|mut store| Consumer::new(store.get(), label));
+    Ok(consumer.publish(Message { subject, body: body.bytes, reply_to }).await.map_err(Error::from))
 }
 
 impl From<BodyError> for Error {

@@ -38,7 +38,7 @@ pub(super) trait Limited: Send + Sized + 'static {
 
     /// Adds the resource to an instance's table.
     fn add_to(self, table: &mut ResourceTable) -> wasmtime::Result<Result<Resource<Self>, TooMany>> {
-        if table.iter_mut().filter(|resource| resource.is::<Self>()).count() >= Self::LIMIT {
+        if table.iter_mut().filter(|(_, resource)| resource.entry().is::<Self>()).count() >= Self::LIMIT {
             return Ok(Err(TooMany { noun: Self::NOUN, limit: Self::LIMIT }));
         }
         Ok(Ok(table.push(self)?))
@@ -85,7 +85,7 @@ impl<D, R: Unpin + Send + Sync + 'static> StreamProducer<D> for UnreadRows<R> {
         _finish: bool,
     ) -> Poll<wasmtime::Result<StreamResult>> {
         // Rows beyond those that the guest asks for would stay in a buffer that the permit does not cover.
-        let wanted = destination.remaining(store).unwrap_or(1);
+        let wanted = destination.remaining(store)?.unwrap_or(1);
         destination.set_buffer(self.rows.by_ref().take(wanted).collect::<Vec<_>>().into());
         Poll::Ready(Ok(if self.rows.as_slice().is_empty() { StreamResult::Dropped } else { StreamResult::Completed }))
     }

@@ -2,26 +2,56 @@
 
 use std::sync::Arc;
 
-use backends::config::DEFAULT_LABEL;
 use backends::postgres::{self, Connection, ServerError};
 use wasm_types::AccessKind;
 use wasmtime::component::HasSelf;
 
 use super::bindings::wasmcloud::postgres0_2_0::types::{self, DbError, Error, PgValue, Row};
-use super::bindings::wasmcloud::postgres0_2_0::{prepared, query};
-use super::resources::{self, Instance, Streamed};
+use super::resources::{self, Instance};
 use super::wasmcloud_parameters::parameters;
 use super::wasmcloud_results::value;
 use crate::ComponentState;
 use crate::interfaces::access_log::AccessDenied;
-use crate::interfaces::{HostContext, HostInterface};
+use crate::interfaces::{BackendInterface, HostContext, HostInterface};
 
 pub(super) const WASMCLOUD_POSTGRES: HostInterface = HostInterface {
-    names: &["wasmcloud:postgres/types@0.2.0", "wasmcloud:postgres/query@0.2.0", "wasmcloud:postgres/prepared@0.2.0"],
+    names: &["wasmcloud:postgres/types@0.2.0", QUERY.name, PREPARED.name],
     link: |linker| {
         types::add_to_linker::<_, HasSelf<_>>(linker, |state| state)?;
-        query::add_to_linker::<_, HasSelf<_>>(linker, |state| state)?;
-        prepared::add_to_linker::<_, HasSelf<_>>(linker, |state| state)
+        QUERY.link(linker)?;
+        PREPARED.link(linker)
+    },
+};
+
+pub(super) const QUERY: BackendInterface = BackendInterface {
+    name: "wasmcloud:postgres/query@0.2.0",
+    define: |import| {
+        import.concurrent("query", |instance, label, (sql, values)| {
+            Box::pin(async move {
+                match run_query(&host(instance), label, sql, values).await {
+                    Ok(Table { columns, rows, size }) => {
+                        let stream = resources::stream::<_, _, _, Error>(instance, columns, rows, size)?;
+                        Ok(stream.map_err(|error| Error::Other(error.to_string())))
+                    }
+                    Err(error) => Ok(Err(error.into())),
+                }
+            })
+        })?;
+        import.concurrent("query-batch", |instance, label, (sql,)| {
+            Box::pin(async move { Ok(run_batch(&host(instance), label, sql).await.map_err(Error::from)) })
+        })
+    },
+};
+
+pub(super) const PREPARED: BackendInterface = BackendInterface {
+    name: "wasmcloud:postgres/prepared@0.2.0",
+    define: |import| {
+        import.concurrent("prepare", |instance, label, (sql,)| {
+            Box::pin(async move { Ok(prepare(&host(instance), label, sql).await.map_err(Error::from)) })
+        })?;
+        import.concurrent("exec", |instance, label, (token, values): (String, _)| {
+            Box::pin(async move { Ok(run_prepared(&host(instance), label, &token, values).await.map_err(Error::from)) })
+        })
     },
 };
 
@@ -48,71 +78,50 @@ pub(super) struct Table {
     size: usize,
 }
 
-async fn connect(host: &HostContext) -> Result<Connection, CallError> {
-    host.check_label(AccessKind::Database, &host.grants.databases, DEFAULT_LABEL)?;
-    let address = host.backends.postgres_address(DEFAULT_LABEL).map_err(postgres::Error::from)?;
+async fn connect(host: &HostContext, label: &str) -> Result<Connection, CallError> {
+    host.check_label(AccessKind::Database, &host.grants.databases, label)?;
+    let address = host.backends.postgres_address(label).map_err(postgres::Error::from)?;
     Ok(host.backends.postgres().connect(&address).await.map_err(postgres::Error::from)?)
 }
 
-pub(super) async fn run_query(host: &HostContext, sql: String, values: Vec<PgValue>) -> Result<Table, CallError> {
-    let connection = connect(host).await?;
+pub(super) async fn run_query(
+    host: &HostContext,
+    label: &str,
+    sql: String,
+    values: Vec<PgValue>,
+) -> Result<Table, CallError> {
+    let connection = connect(host, label).await?;
     let mut result = connection.query(sql, parameters(values)?, |_| true).await?;
     let rows = result.take(value)?;
     Ok(Table { columns: result.columns.into_iter().map(|column| column.name).collect(), rows, size: result.size })
 }
 
-pub(super) async fn run_batch(host: &HostContext, sql: String) -> Result<(), CallError> {
-    Ok(connect(host).await?.execute_batch(sql).await?)
+pub(super) async fn run_batch(host: &HostContext, label: &str, sql: String) -> Result<(), CallError> {
+    Ok(connect(host, label).await?.execute_batch(sql).await?)
 }
 
-pub(super) async fn prepare(host: &HostContext, sql: String) -> Result<String, CallError> {
+pub(super) async fn prepare(host: &HostContext, label: &str, sql: String) -> Result<String, CallError> {
     let token = format!("{TOKEN_PREFIX}{sql}");
-    connect(host).await?.check(sql).await?;
+    connect(host, label).await?.check(sql).await?;
     Ok(token)
 }
 
-pub(super) async fn run_prepared(host: &HostContext, token: &str, values: Vec<PgValue>) -> Result<u64, CallError> {
+pub(super) async fn run_prepared(
+    host: &HostContext,
+    label: &str,
+    token: &str,
+    values: Vec<PgValue>,
+) -> Result<u64, CallError> {
     let sql = token.strip_prefix(TOKEN_PREFIX).ok_or(CallError::UnknownToken)?;
-    let connection = connect(host).await?;
+    let connection = connect(host, label).await?;
     Ok(connection.execute(sql.to_owned(), parameters(values)?).await?)
 }
-
-type Outcome<T> = wasmtime::Result<Result<T, Error>>;
 
 fn host<T>(instance: &Instance<T>) -> Arc<HostContext> {
     instance.with(|mut access| Arc::clone(&access.get().host))
 }
 
 impl types::Host for ComponentState {}
-
-impl query::Host for ComponentState {}
-
-impl prepared::Host for ComponentState {}
-
-impl<T> query::HostWithStore<T> for HasSelf<ComponentState> {
-    async fn query(instance: &Instance<T>, sql: String, values: Vec<PgValue>) -> Outcome<Streamed<String, Row, Error>> {
-        match run_query(&host(instance), sql, values).await {
-            Ok(Table { columns, rows, size }) => {
-                Ok(resources::stream(instance, columns, rows, size)?.map_err(|error| Error::Other(error.to_string())))
-            }
-            Err(error) => Ok(Err(error.into())),
-        }
-    }
-
-    async fn query_batch(instance: &Instance<T>, sql: String) -> Outcome<()> {
-        Ok(run_batch(&host(instance), sql).await.map_err(Error::from))
-    }
-}
-
-impl<T> prepared::HostWithStore<T> for HasSelf<ComponentState> {
-    async fn prepare(instance: &Instance<T>, sql: String) -> Outcome<String> {
-        Ok(prepare(&host(instance), sql).await.map_err(Error::from))
-    }
-
-    async fn exec(instance: &Instance<T>, token: String, values: Vec<PgValue>) -> Outcome<u64> {
-        Ok(run_prepared(&host(instance), &token, values).await.map_err(Error::from))
-    }
-}
 
 impl From<CallError> for Error {
     fn from(error: CallError) -> Self {

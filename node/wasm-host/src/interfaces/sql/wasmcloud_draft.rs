@@ -6,13 +6,12 @@ use wasmtime::component::{ComponentType, Linker, Lower};
 use super::bindings::wasmcloud::postgres0_2_0::types::PgValue;
 use super::wasmcloud::{self, CallError, Table};
 use crate::ComponentState;
-use crate::interfaces::HostInterface;
+use crate::interfaces::{BackendInterface, HostInterface};
 
 const TYPES: &str = "wasmcloud:postgres/types@0.1.1-draft";
-const QUERY: &str = "wasmcloud:postgres/query@0.1.1-draft";
-const PREPARED: &str = "wasmcloud:postgres/prepared@0.1.1-draft";
 
-pub(super) const WASMCLOUD_POSTGRES_DRAFT: HostInterface = HostInterface { names: &[TYPES, QUERY, PREPARED], link };
+pub(super) const WASMCLOUD_POSTGRES_DRAFT: HostInterface =
+    HostInterface { names: &[TYPES, QUERY.name, PREPARED.name], link };
 
 #[derive(ComponentType, Lower)]
 #[component(record)]
@@ -53,31 +52,38 @@ enum ExecError {
 
 fn link(linker: &mut Linker<ComponentState>) -> wasmtime::Result<()> {
     linker.instance(TYPES)?;
-
-    let mut query = linker.instance(QUERY)?;
-    query.func_wrap_async("query", |store, (sql, values): (String, Vec<PgValue>)| {
-        let host = store.data().host.clone();
-        Box::new(
-            async move { Ok((wasmcloud::run_query(&host, sql, values).await.map(rows).map_err(QueryError::from),)) },
-        )
-    })?;
-    query.func_wrap_async("query-batch", |store, (sql,): (String,)| {
-        let host = store.data().host.clone();
-        Box::new(async move { Ok((wasmcloud::run_batch(&host, sql).await.map_err(QueryError::from),)) })
-    })?;
-
-    let mut prepared = linker.instance(PREPARED)?;
-    prepared.func_wrap_async("prepare", |store, (sql,): (String,)| {
-        let host = store.data().host.clone();
-        Box::new(async move {
-            Ok((wasmcloud::prepare(&host, sql).await.map_err(|error| PrepareError::Unexpected(error.to_string())),))
-        })
-    })?;
-    prepared.func_wrap_async("exec", |store, (token, values): (String, Vec<PgValue>)| {
-        let host = store.data().host.clone();
-        Box::new(async move { Ok((wasmcloud::run_prepared(&host, &token, values).await.map_err(ExecError::from),)) })
-    })
+    QUERY.link(linker)?;
+    PREPARED.link(linker)
 }
+
+pub(super) const QUERY: BackendInterface = BackendInterface {
+    name: "wasmcloud:postgres/query@0.1.1-draft",
+    define: |import| {
+        import.blocking("query", |state, label, (sql, values)| {
+            Box::pin(async move {
+                wasmcloud::run_query(&state.host, label, sql, values).await.map(rows).map_err(QueryError::from)
+            })
+        })?;
+        import.blocking("query-batch", |state, label, (sql,)| {
+            Box::pin(async move { wasmcloud::run_batch(&state.host, label, sql).await.map_err(QueryError::from) })
+        })
+    },
+};
+
+pub(super) const PREPARED: BackendInterface = BackendInterface {
+    name: "wasmcloud:postgres/prepared@0.1.1-draft",
+    define: |import| {
+        import.blocking("prepare", |state, label, (sql,)| {
+            let failed = |error: CallError| PrepareError::Unexpected(error.to_string());
+            Box::pin(async move { wasmcloud::prepare(&state.host, label, sql).await.map_err(failed) })
+        })?;
+        import.blocking("exec", |state, label, (token, values): (String, _)| {
+            Box::pin(async move {
+                wasmcloud::run_prepared(&state.host, label, &token, values).await.map_err(ExecError::from)
+            })
+        })
+    },
+};
 
 fn rows(Table { columns, rows, .. }: Table) -> Vec<Vec<ResultRowEntry>> {
     let entry = |(value, name): (PgValue, &String)| ResultRowEntry { column_name: name.clone(), value };

@@ -1,6 +1,6 @@
 //! The results of denied calls, as constants in the memory layout of the canonical ABI.
 
-use wit_parser::{Int, Resolve, SizeAlign, Type, TypeDefKind};
+use wit_parser::{Int, Resolve, SizeAlign, Type, TypeDefKind, WorldId};
 
 /// The cases of errors in order of preference, which gives each of Spin's interfaces the error that Spin returns.
 const PREFERRED_CASES: [&str; 9] = [
@@ -43,10 +43,10 @@ pub(super) struct StoredResult {
 }
 
 impl<'a> Results<'a> {
-    pub(super) fn new(resolve: &'a Resolve) -> Self {
+    pub(super) fn new(resolve: &'a Resolve, world: WorldId) -> Result<Self, super::Cause> {
         let mut sizes = SizeAlign::default();
-        sizes.fill(resolve);
-        Self { resolve, sizes, data: Vec::new(), message: [0; 2], name_at: None }
+        sizes.fill(resolve, world)?;
+        Ok(Self { resolve, sizes, data: Vec::new(), message: [0; 2], name_at: None })
     }
 
     /// Makes the following errors name this import.

@@ -54,7 +54,7 @@ impl Capability<'_> {
         let mut module =
             wat::parse_str(format!(r#"(module {imports} (memory (export "memory") 1) {allocator} {exports})"#))
                 .unwrap();
-        embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8).unwrap();
+        embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8, false).unwrap();
         ComponentEncoder::default().module(&module).unwrap().encode().unwrap()
     }
 

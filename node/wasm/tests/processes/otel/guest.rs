@@ -52,7 +52,9 @@ impl Guest {
         let version = resolve.packages[package].name.version.as_ref().unwrap().to_string();
 
         let mut sizes = SizeAlign::default();
-        sizes.fill(&resolve);
+        // The sizes do not depend on the world unless it has 64-bit pointers.
+        let empty = resolve.push_str("empty.wit", "package test:empty; world empty {}").unwrap();
+        sizes.fill(&resolve, resolve.select_world(&[empty], None).unwrap()).unwrap();
         Self { kind, resolve, sizes, version, data: Vec::new(), code: "(call $outer (i32.const 0))".to_owned() }
     }
 
@@ -134,7 +136,7 @@ impl Guest {
         let world = format!("package test:guest; world guest {{ {imports} {next} export {interface}; }}");
         let package = self.resolve.push_str("guest.wit", &world).unwrap();
         let world = self.resolve.select_world(&[package], None).unwrap();
-        embed_component_metadata(&mut module, &self.resolve, world, StringEncoding::UTF8).unwrap();
+        embed_component_metadata(&mut module, &self.resolve, world, StringEncoding::UTF8, false).unwrap();
         let mut bytes = ComponentEncoder::default().module(&module).unwrap().encode().unwrap();
 
         if let Some(name) = server {

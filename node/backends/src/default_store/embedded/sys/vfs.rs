@@ -8,7 +8,7 @@ use std::sync::Once;
 
 use rusqlite::ffi;
 
-use super::temporary_file;
+use super::{temporary_file, write_ahead_log};
 
 const NAME: &CStr = c"unix-verbatim";
 
@@ -43,7 +43,11 @@ unsafe extern "C" fn open(
     unsafe {
         if !path.is_null() {
             let default = (*ffi::sqlite3_vfs_find(std::ptr::null())).xOpen;
-            return default.map_or(ffi::SQLITE_CANTOPEN, |open| open(vfs, path, file, flags, actual_flags));
+            let code = default.map_or(ffi::SQLITE_CANTOPEN, |open| open(vfs, path, file, flags, actual_flags));
+            if code == ffi::SQLITE_OK && flags & ffi::SQLITE_OPEN_WAL != 0 {
+                write_ahead_log::sync_only_data(file);
+            }
+            return code;
         }
         if !actual_flags.is_null() {
             actual_flags.write(flags);
