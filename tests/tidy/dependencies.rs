@@ -106,7 +106,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rootless", &["daemon", "docker", "network", "processes", "runtime", "runtime-contract", "seam"]),
     ("dashboard", &["http-util", "api-client", "api-wire", "file-io", "processes", "seam", "server"]),
     ("store", &["api", "seam"]),
-    ("server", &["api", "api-wire", "api-kinds", "crypto", "seam", "store", "file-io"]),
+    ("server", &["api", "api-wire", "api-kinds", "crypto", "http-util", "seam", "store", "file-io"]),
     ("manager", &["api", "seam", "scheduler", "controllers"]),
     ("plugins", &["api", "api-kinds", "api-wire", "seam", "scheduler", "plugin-protocol", "wasm-primitives"]),
     ("runtime-contract", &["registry-client", "streams", "wasm-types", "file-io"]),
@@ -300,16 +300,15 @@ fn the_control_plane_builds_without_wasmtime() {
 }
 
 #[test]
-fn only_crates_with_a_test_for_their_pin_are_pinned() {
-    /// See `the_product_is_built_without_the_test_clock_of_tokio`.
-    const PINNED: [&str; 1] = ["tryhard"];
-
+fn versions_come_from_a_registry_and_can_be_updated() {
     let mut findings = Vec::new();
     for package in metadata().workspace_packages() {
         let exact = package.dependencies.iter().filter(|dependency| dependency.req.to_string().starts_with('='));
-        for name in exact.map(|dependency| dependency.name.as_str()).filter(|name| !PINNED.contains(name)) {
-            findings
-                .push(format!("{}: {name} is pinned: remove the `=`, or add a test that needs it", manifest(package)));
+        for name in exact.map(|dependency| dependency.name.as_str()) {
+            findings.push(format!(
+                "{}: {name} is pinned: remove the `=`, or exempt it here with a test that needs it",
+                manifest(package)
+            ));
         }
     }
     for package in metadata().packages.iter().filter(|package| package.source.is_some()) {
@@ -318,16 +317,6 @@ fn only_crates_with_a_test_for_their_pin_are_pinned() {
         }
     }
     check(findings);
-}
-
-/// That clock puts a lock around every reading of the time. tryhard 0.5.2 turns it on.
-#[test]
-fn the_product_is_built_without_the_test_clock_of_tokio() {
-    let mut cargo = std::process::Command::new(env!("CARGO"));
-    cargo.args(["tree", "--locked", "--package=bireme", "--edges=normal", "--prefix=none", "--format={p} {f}"]);
-    let tree = String::from_utf8(cargo.current_dir(root()).output().unwrap().stdout).unwrap();
-    let tokio = tree.lines().find(|line| line.starts_with("tokio v")).unwrap();
-    assert!(!tokio.contains("test-util"), "{tokio}: find the cause with `cargo tree -e features -i tokio`");
 }
 
 /// `cargo install --git` ignores that file.

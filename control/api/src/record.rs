@@ -209,7 +209,7 @@ impl Body {
     /// If the bytes are not JSON, which means that the store is damaged.
     pub fn decode<T: for<'de> Deserialize<'de>>(&self) -> Result<T, serde_json::Error> {
         let mut reader = serde_json::Deserializer::from_slice(&self.bytes);
-        // The depth is limited when an object is written, but releases before 0.1.2 stored a few levels more than the parser allows.
+        // The depth is limited when an object is written, but release 0.1.1 stored a few levels more than the parser allows.
         reader.disable_recursion_limit();
         let value = T::deserialize(&mut reader)?;
         reader.end().map(|()| value)

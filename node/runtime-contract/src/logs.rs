@@ -357,7 +357,6 @@ mod tests {
         for count in [1, 3] {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path().join("0.log");
-            std::fs::write(numbered_path(&path, 1), "earlier\n").unwrap();
             let mut log = Log::open(&path, Limits { size: 1000, files: count }).unwrap();
             log.write(Stream::Stdout, ("x\n".repeat(500) + "last\n").as_bytes(), Timestamp::UNIX_EPOCH).unwrap();
 

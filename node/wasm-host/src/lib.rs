@@ -17,6 +17,7 @@ pub mod body_buffer;
 mod environment;
 pub mod files;
 pub mod interfaces;
+mod http_types;
 mod linker;
 pub mod memory_budget;
 pub mod metrics;

@@ -42,6 +42,7 @@ pub fn component_linker(engine: &Engine) -> wasmtime::Result<component::Linker<C
     environment::link(&mut linker)?;
     service_sockets::link(&mut linker)?;
     crate::listen_scope::link(&mut linker)?;
+    crate::http_types::link(&mut linker)?;
     if Abi::of(engine) == Abi::Async {
         crate::outgoing::relative_url::link(&mut linker)?;
     }

@@ -10,7 +10,7 @@ mod mock;
 pub(crate) mod next_handler;
 mod proxy;
 pub(crate) mod relative_url;
-mod target;
+pub(crate) mod target;
 mod trace;
 mod trust_store;
 

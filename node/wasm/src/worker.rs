@@ -160,8 +160,7 @@ pub(crate) fn trap_message(error: &wasmtime::Error) -> String {
             wasm_host::MAX_RESOURCES
         ),
         None if error.root_cause().to_string() == STACK_LIMIT => {
-            "the guest has too many threads and blocked calls: start fewer, or in a dense pod raise its memory limit"
-                .to_owned()
+            return "the guest has too many threads and blocked calls: start fewer, or raise a dense pod's memory limit".into();
         }
         Some(_) | None => error.root_cause().to_string(),
     };

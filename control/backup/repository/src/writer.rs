@@ -206,9 +206,9 @@ impl BackupWriter<'_> {
         expected: Totals,
     ) -> Result<SnapshotFile> {
         let parents: Vec<String> = parent.map(|parent| parent.id.to_hex().as_str().to_owned()).into_iter().collect();
-        // In this version of the library, the flag has the opposite effect of its name. Without the inode, a file could
-        // pass for another one with the same size and times, after their directories were exchanged.
-        let parent = ParentOptions::default().force(parents.is_empty()).parents(parents).ignore_inode(true);
+        // The library also compares inodes. Without them, a file could pass for another one with the same size and times,
+        // after their directories were exchanged.
+        let parent = ParentOptions::default().force(parents.is_empty()).parents(parents);
         let options = BackupOptions::default().no_scan(true).parent_opts(parent);
 
         let snapshot = SnapshotFile {

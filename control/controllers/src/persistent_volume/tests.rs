@@ -202,7 +202,7 @@ fn a_directory_volume_is_created_on_the_node_of_the_first_pod() {
     let Some(api::change::Change::Create { object, .. }) = decision.steps.first().map(|step| &step.change) else {
         panic!("{decision:?}")
     };
-    expect![[r#"{"metadata":{"annotations":{"pv.kubernetes.io/provisioned-by":"bireme.dev/directories"},"finalizers":["bireme.dev/directory"],"labels":{"bireme.dev/node":"n1"},"name":"pvc-uid-c"},"spec":{"accessModes":["ReadWriteOnce"],"capacity":{"storage":"2Gi"},"claimRef":{"apiVersion":"v1","kind":"PersistentVolumeClaim","name":"c","namespace":"default","resourceVersion":"1","uid":"uid-c"},"local":{"path":"/var/v/pvc-uid-c"},"nodeAffinity":{"required":{"nodeSelectorTerms":[{"matchExpressions":[{"key":"kubernetes.io/hostname","operator":"In","values":["n1"]}]}]}},"persistentVolumeReclaimPolicy":"Delete","storageClassName":"std"}}"#]]
+    expect![[r#"{"metadata":{"annotations":{"pv.kubernetes.io/provisioned-by":"bireme.dev/directories","used.bireme.dev/n1":"never"},"finalizers":["bireme.dev/directory"],"labels":{"bireme.dev/node":"n1"},"name":"pvc-uid-c"},"spec":{"accessModes":["ReadWriteOnce"],"capacity":{"storage":"2Gi"},"claimRef":{"apiVersion":"v1","kind":"PersistentVolumeClaim","name":"c","namespace":"default","resourceVersion":"1","uid":"uid-c"},"local":{"path":"/var/v/pvc-uid-c"},"nodeAffinity":{"required":{"nodeSelectorTerms":[{"matchExpressions":[{"key":"kubernetes.io/hostname","operator":"In","values":["n1"]}]}]}},"persistentVolumeReclaimPolicy":"Delete","storageClassName":"std"}}"#]]
     .assert_eq(&object.to_string());
     check_claim(
         vec![chosen("gone", json!({})), waiting.clone(), node()],

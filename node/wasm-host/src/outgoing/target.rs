@@ -36,7 +36,7 @@ impl Target {
 }
 
 /// Returns the port that a URL names. `Authority` takes an invalid one for none.
-fn port(authority: &Authority) -> Result<Option<u16>, Error> {
+pub(crate) fn port(authority: &Authority) -> Result<Option<u16>, Error> {
     match (authority.port_u16(), without_user(authority).strip_prefix(authority.host())) {
         (None, Some("" | ":")) => Ok(None),
         (None, _) => Err(Error::HttpRequestUriInvalid),

@@ -12,7 +12,7 @@ use wasm_host::metrics::Counters;
 use wasm_host::{ComponentState, StoreFactory};
 use wasm_types::Reuse;
 use wasmtime::Store;
-use wasmtime_wasi_http::p2::body::{HostFutureTrailers, HostIncomingBody, HostOutgoingBody};
+use wasmtime_wasi_http::p2::body::{HostFutureTrailers, HostIncomingBody, HostOutgoingBody, StreamContext};
 use wasmtime_wasi_http::p2::types::{HostIncomingRequest, HostResponseOutparam};
 
 use super::extra_engines::{ExtraEngines, ResidentSlot};
@@ -78,6 +78,18 @@ impl Instance {
     pub(super) fn has_unfinished_body(&mut self) -> bool {
         self.has_open_body
             || self.store.data_mut().table.iter_mut().any(|(_, entry)| entry.entry().is::<HostOutgoingBody>())
+    }
+
+    /// Ends the bodies that a handler has left open when it returned. Wasmtime would abort them with the instance.
+    fn finish_bodies(&mut self) {
+        for (_, entry) in self.store.data_mut().table.iter_mut() {
+            if let Some(body) = entry.into_entry_mut().downcast_mut::<HostOutgoingBody>() {
+                // The entry stays, because its stream can still be in the table.
+                let (unused, _) = HostOutgoingBody::new(StreamContext::Response, None, 1, 1);
+                // A body that is shorter than announced fails for its reader.
+                drop(std::mem::replace(body, unused).finish(None));
+            }
+        }
     }
 
     /// Whether it has resources of a request or response that a client may still wait for. They end with the instance.
@@ -247,6 +259,7 @@ impl InstancePool {
 
     /// Returns an instance after a request; it is kept if it can be reused.
     pub(super) fn release(self: &Arc<Self>, mut instance: Instance) {
+        instance.finish_bodies();
         instance.request_count = instance.request_count.saturating_add(1);
         let reusable = match self.reuse {
             Reuse::PerRequest => false,

@@ -126,6 +126,19 @@ pub(crate) fn bodies_are_streamed_both_ways() {
     assert_eq!(post(server.port, "/large", "").1.len(), 1 << 20);
 }
 
+pub(crate) fn credentials_in_a_url_are_sent_as_basic_authentication() {
+    for guest in ["http-cases.wasm", "preview3-http.wasm"] {
+        let ((request_sender, requests), (respond, responses)) = (channel(), channel());
+        respond.send(()).unwrap();
+        let host = format!("127.0.0.1:{}", upstream_server(request_sender, responses));
+        let server = serve_guest(guest, |spec| spec.grants.outgoing_hosts = vec![host.clone()]);
+
+        assert_eq!(post(server.port, &format!("/call?me:secret@{host}"), "").1, "status 203");
+        let head = requests.recv().unwrap();
+        assert!(head.contains("Basic bWU6c2VjcmV0") && !head.contains("secret"), "{head}");
+    }
+}
+
 pub(crate) fn outgoing_requests_need_permission() {
     let (request_sender, _requests) = channel();
     let (respond, responses) = channel();

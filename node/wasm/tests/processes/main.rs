@@ -62,7 +62,7 @@ fn main() -> ExitCode {
     }
     let measurements = trials![overhead::of_host_interfaces].into_iter().map(|trial| trial.with_ignored_flag(true));
     let of_servers = [load_trials(), busy_trials(), request_trials(), filter_trials()];
-    let trials = of_servers.into_iter().chain([compiler_trials(), worker_trials(), host_trials()]);
+    let trials = of_servers.into_iter().chain([compiler_trials(), feature_trials(), worker_trials(), host_trials()]);
     let trials = trials.flatten().chain(measurements);
     libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
 }
@@ -183,6 +183,22 @@ fn compiler_trials() -> Vec<Trial> {
     ]
 }
 
+fn feature_trials() -> Vec<Trial> {
+    trials![
+        compile::a_feature_that_is_off_is_named,
+        features::commands_use_the_engines_default_features,
+        features::component_that_exceeds_the_pool_runs_without_it,
+        features::gc_heap_counts_against_the_memory_limit,
+        features::pool_holds_all_requests_of_a_complex_component,
+        features::server_of_wasi_0_2_with_asynchronous_features_has_a_pool,
+        named_imports::a_dependency_gets_a_named_import_only_if_it_inherits_its_interface,
+        named_imports::an_export_of_the_interface_satisfies_a_named_import,
+        named_imports::each_name_has_its_own_backend_and_needs_its_own_grant,
+        threads::a_command_runs_threads_up_to_the_limit,
+        threads::a_server_with_threads_does_not_share_the_stacks_of_a_pool,
+    ]
+}
+
 fn worker_trials() -> Vec<Trial> {
     trials![
         command::component_gets_arguments_and_environment,
@@ -196,18 +212,7 @@ fn worker_trials() -> Vec<Trial> {
         command::sigterm_stops_a_spinning_guest,
         command::unprivileged_worker_loads_its_code,
         command::missing_interface_is_reported,
-        features::commands_use_the_engines_default_features,
-        threads::a_command_runs_threads_up_to_the_limit,
-        threads::a_server_with_threads_does_not_share_the_stacks_of_a_pool,
-        named_imports::each_name_has_its_own_backend_and_needs_its_own_grant,
-        named_imports::a_dependency_gets_a_named_import_only_if_it_inherits_its_interface,
-        named_imports::an_export_of_the_interface_satisfies_a_named_import,
         tls::a_guest_starts_tls_with_the_cas_of_its_container,
-        compile::a_feature_that_is_off_is_named,
-        features::gc_heap_counts_against_the_memory_limit,
-        features::pool_holds_all_requests_of_a_complex_component,
-        features::component_that_exceeds_the_pool_runs_without_it,
-        features::server_of_wasi_0_2_with_asynchronous_features_has_a_pool,
         calls::arguments_and_results_are_converted,
         calls::invalid_calls_are_explained,
         calls::failed_call_leaves_the_container_running,
@@ -222,6 +227,7 @@ fn worker_trials() -> Vec<Trial> {
         instance_reuse::trapped_instance_is_not_reused,
         instance_reuse::idle_instances_are_dropped_for_new_connections,
         instance_reuse::full_queue_refuses_requests_at_once,
+        http::credentials_in_a_url_are_sent_as_basic_authentication,
         http::outgoing_requests_need_permission,
         http::trace_context_is_passed_on,
         tls::tls_certificate_must_match_the_host,

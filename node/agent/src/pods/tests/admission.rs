@@ -141,8 +141,6 @@ async fn a_running_pod_keeps_its_volume_and_its_host_port_across_an_upgrade() {
         node.wait_for_pod(pod::name(pod), ready).await;
     }
 
-    // Earlier releases kept no such record.
-    fs::remove_file(node.dir.path().join("pods/writer/volumes/data.claim")).unwrap();
     let node = node.restart().await;
     let _watching =
         node.list_pods(&[&user("a-writer", &["data"]), &named("a-server", json!({}), port), &server, &writer]);

@@ -77,7 +77,8 @@ impl From<Timeouts> for RequestOptions {
 }
 
 fn released_types(instance: &mut Instance<'_>) -> Result<()> {
-    types::add_to_linker_instance::<_, WasiHttp>(instance, &types::LinkOptions::default(), ComponentState::http)
+    types::add_to_linker_instance::<_, WasiHttp>(instance, &types::LinkOptions::default(), ComponentState::http)?;
+    crate::http_types::replace_in_preview2(instance)
 }
 
 pub(super) fn november_types(instance: &mut Instance<'_>) -> Result<()> {
@@ -205,9 +206,7 @@ fn trailers(state: &mut ComponentState, future: Resource<FutureTrailers>) -> Res
 pub(super) fn outgoing_handler(instance: &mut Instance<'_>) -> Result<()> {
     function(instance, "handle", |state, (request, timeouts): (_, Option<Timeouts>)| {
         let options = state.table.push(RequestOptions::from(timeouts.unwrap_or_default()))?;
-        let sent = state.http().handle(request, Some(borrow(&options)));
-        state.table.delete(options)?;
-
+        let sent = state.http().handle(request, Some(options));
         match sent {
             Ok(response) => Ok((Ok(response),)),
             Err(error) => Ok((Err(Error::from(error.downcast()?)),)),

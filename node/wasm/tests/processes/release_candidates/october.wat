@@ -14,6 +14,8 @@
   (import "wasi:http/types@rc" "[constructor]fields" (func $fields (param i32 i32) (result i32)))
   (import "wasi:http/types@rc" "[method]fields.append" (func $append (param i32 i32 i32 i32 i32)))
   (import "wasi:http/types@rc" "[method]incoming-request.path-with-query" (func $path (param i32 i32)))
+  (import "wasi:http/types@rc" "[method]incoming-request.headers" (func $request-headers (param i32) (result i32)))
+  (import "wasi:http/types@rc" "[resource-drop]incoming-request" (func $drop-request (param i32)))
   (import "wasi:http/types@rc" "[constructor]outgoing-request"
     (func $request (param i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32) (result i32)))
   (import "wasi:http/types@rc" "[method]future-incoming-response.subscribe" (func $subscribe (param i32) (result i32)))
@@ -85,6 +87,9 @@
     (call $path (local.get $request) (i32.const 0))
     (local.set $argument (i32.add (i32.load (i32.const 4)) (i32.const 3)))
     (local.set $length (i32.sub (i32.load (i32.const 8)) (i32.const 3)))
+    ;; The headers outlive their request.
+    (drop (call $request-headers (local.get $request)))
+    (call $drop-request (local.get $request))
     (if (i32.eq (i32.load8_u offset=1 (i32.load (i32.const 4))) (i32.const 0x73))
       (then (call $use-store (local.get $out) (local.get $argument) (local.get $length)))
       (else (call $use-host (local.get $out) (local.get $argument) (local.get $length))))))
