@@ -18,12 +18,11 @@ mod extended {
     fn project(author: &Author, page: &str) -> Project {
         let page = fs::read_to_string(repository(page)).unwrap();
         let blocks = code_blocks(&page);
-        let command = code_spans(blocks[0].introduction).find_map(|span| span.strip_prefix("bireme wasm ")).unwrap();
-        let created =
-            author.tool.command(&command.split(' ').collect::<Vec<_>>()).current_dir(author.folder("")).output();
-        assert!(created.unwrap().status.success());
+        let command = code_spans(blocks[0].introduction).find(|span| span.starts_with("bireme wasm ")).unwrap();
+        let (command, name) = command.rsplit_once(' ').unwrap();
+        // The printed steps install the version of componentize-py that the template needs.
+        author.create(command, name);
 
-        let name = command.rsplit(' ').next().unwrap();
         let dir = author.folder(name);
         let shell = blocks.iter().position(|block| block.info == "sh").unwrap();
         for block in &blocks[..shell] {
@@ -40,7 +39,7 @@ mod extended {
 
     #[test]
     fn the_storage_examples_return_what_they_have_stored() {
-        let author = Author::with_all_toolchains();
+        let author = Author::new();
         let projects = ["key-value", "sql", "blobs"].map(|page| project(&author, &format!("docs/wasm/{page}.md")));
         let output = author.follow(&projects);
         assert_eq!(output.matches("hello").count(), projects.len(), "{output}");
@@ -48,7 +47,7 @@ mod extended {
 
     #[test]
     fn the_messaging_example_publishes_an_invoice_for_an_order() {
-        let (author, port) = (Author::with_all_toolchains(), unused_port());
+        let (author, port) = (Author::new(), unused_port());
         let component = project(&author, "docs/wasm/messaging.md").component;
         let mut nats = Command::new(tool("nats/nats-server"));
         nats.args(["--addr", "127.0.0.1", "--port", &port.to_string()]).stderr(Stdio::null());

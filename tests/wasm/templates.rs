@@ -54,7 +54,7 @@ impl Author {
         Self { tool: WasmTool::new().with("CARGO_TARGET_DIR", guests()), projects: tempfile::tempdir().unwrap() }
     }
 
-    /// Also has the toolchains for Go and Python, which only the extended tests download.
+    /// Also has the toolchains for Go and for Spin's Python SDK, which only the extended tests download.
     pub(crate) fn with_all_toolchains() -> Self {
         let Self { tool: wasm, projects } = Self::new();
 
@@ -225,7 +225,7 @@ fn a_missing_toolchain_is_named_with_its_install_command() {
         ("rust", "rustup"),
         ("c", "apt-get install clang lld wasi-libc"),
         ("go", "Go is missing: see https://go.dev/dl"),
-        ("python", "pip install componentize-py=="),
+        ("python", "pip install componentize-py~="),
         ("javascript", "Node.js is missing: see https://nodejs.org"),
     ] {
         let project = empty.path().join(language);
@@ -289,7 +289,7 @@ mod extended {
         let author = Author::new();
         check_templates(&author, "python", "Python");
 
-        author.shell(&author.folder("command/.venv/bin/pip"), &["install", "spin-sdk==5.0.0"]);
+        author.shell(&author.folder("command/.venv/bin/pip"), &["install", "spin-sdk~=5.0.0"]);
         assert!(author.tool.fails(&["build", &author.folder("command")]).1.contains("uninstall spin-sdk"));
 
         // The world of a plugin has no package in common with the SDK.

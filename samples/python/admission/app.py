@@ -1,12 +1,13 @@
 """Wants a label on every object, and notes in an annotation who made it."""
 
-import wit_world
-from wit_world.imports import settings
-from wit_world.imports.objects import Object
-from wit_world.imports.types import Effect, Effect_Refuse, Effect_SetText, Field, Operation, Request
+import wit
+from wit.imports.bireme.admission_v1 import settings
+from wit.imports.bireme.admission_v1.objects import Object
+from wit.imports.bireme.admission_v1.types import Effect, Effect_Refuse, Effect_SetText, Field, Operation, Request
 
 
-class WitWorld(wit_world.WitWorld):
+@wit.guest
+class Plugin(wit.WorldExports):
     def review(self, request: Request, object: Object | None, old_object: Object | None) -> list[Effect]:
         if object is None:  # a deletion
             return []

@@ -2,10 +2,10 @@
 
 import json
 
-import wit_world
+import wit
 from componentize_py_types import Err
-from wit_world.imports import http, settings
-from wit_world.imports.types import Endpoint_ProxyIp, Instance, LoadBalancer, Node, Pool
+from wit.imports.bireme.cloud_v1 import http, settings
+from wit.imports.bireme.cloud_v1.types import Endpoint_ProxyIp, Instance, LoadBalancer, Node, Pool
 
 
 def ask(method, path, body=None):
@@ -23,7 +23,8 @@ def instance(machine) -> Instance:
     return Instance(machine["id"], *place, [], machine["pool"], machine["stopped"])
 
 
-class WitWorld(wit_world.WitWorld):
+@wit.guest
+class Plugin(wit.WorldExports):
     def find_instances(self, nodes: list[Node]) -> list[Instance | None]:
         machines = ask("GET", "/machines")
         known = {machine["id"]: machine for machine in machines}

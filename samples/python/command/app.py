@@ -2,10 +2,11 @@
 
 import sys
 
-from wit_world import exports
+from wit.exports.wasi.cli_v0_2 import Run, run
 
 
-class Run(exports.Run):
+@run.guest
+class Command(Run):
     def run(self) -> None:
         files = sys.argv[1:]
         if not files:

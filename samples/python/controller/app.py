@@ -2,15 +2,16 @@
 
 import json
 
-import wit_world
-from wit_world.imports import settings
-from wit_world.imports.objects import Object
-from wit_world.imports.types import Change_Apply, Change_Delete, Declaration, Outcome, OwnedObject
+import wit
+from wit.imports.bireme.controller_v1 import settings
+from wit.imports.bireme.controller_v1.objects import Object
+from wit.imports.bireme.controller_v1.types import Change_Apply, Change_Delete, Declaration, Outcome, OwnedObject
 
 POLICIES = "networkpolicies.networking.k8s.io"
 
 
-class WitWorld(wit_world.WitWorld):
+@wit.guest
+class Plugin(wit.WorldExports):
     def declare(self) -> Declaration:
         return Declaration("namespaces", [POLICIES], [], False)
 

@@ -4,11 +4,11 @@ import hmac
 import os
 import time
 
-import wit_world
+import wit
 from componentize_py_types import Ok
-from wit_world import exports
-from wit_world.imports import handler
-from wit_world.imports.wasi_http_types import Fields, Request, Response
+from wit.exports.wasi.http_v0_3 import Handler, handler
+from wit.imports.wasi.http_v0_3 import handler as next_handler
+from wit.imports.wasi.http_v0_3.types import Fields, Request, Response
 
 PREFIX = b"Bearer "
 
@@ -32,7 +32,7 @@ def with_user(request: Request, user: bytes) -> Request:
     method, scheme = request.get_method(), request.get_scheme()
     authority, path = request.get_authority(), request.get_path_with_query()
 
-    _, received = wit_world.result_unit_wasi_http_types_error_code_future(lambda: Ok(None))
+    _, received = wit.result_unit_wasi_http_v0_3_types_error_code_future(lambda: Ok(None))
     body, trailers = Request.consume_body(request, received)
     changed, _ = Request.new(headers, body, trailers, None)
     changed.set_method(method)
@@ -43,15 +43,16 @@ def with_user(request: Request, user: bytes) -> Request:
 
 
 def unauthorized() -> Response:
-    _, trailers = wit_world.result_option_wasi_http_types_fields_wasi_http_types_error_code_future(lambda: Ok(None))
+    _, trailers = wit.result_option_wasi_http_v0_3_types_fields_wasi_http_v0_3_types_error_code_future(lambda: Ok(None))
     response, _ = Response.new(Fields(), None, trailers)
     response.set_status_code(401)
     return response
 
 
-class Handler(exports.Handler):
+@handler.guest
+class Filter(Handler):
     async def handle(self, request: Request) -> Response:
         user = verified_user(request.get_headers().get("authorization"), os.environ["TOKEN_KEY"].encode())
         if user is None:
             return unauthorized()
-        return await handler.handle(with_user(request, user))
+        return await next_handler.handle(with_user(request, user))

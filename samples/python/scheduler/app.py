@@ -1,15 +1,16 @@
 """Prefers nodes by a label: the higher its number, the better."""
 
-import wit_world
-from wit_world.imports import settings
-from wit_world.imports.types import Declaration, Function, NodeField_Label, Nodes, Refusal, Value
+import wit
+from wit.imports.bireme.scheduler_v1 import settings
+from wit.imports.bireme.scheduler_v1.types import Declaration, Function, NodeField_Label, Nodes, Refusal, Value
 
 
 def score(rating: str | None) -> int:
     return min(int(rating), 100) if rating and rating.isdecimal() else 0
 
 
-class WitWorld(wit_world.WitWorld):
+@wit.guest
+class Plugin(wit.WorldExports):
     def declare(self) -> Declaration:
         label = NodeField_Label(settings.get("label") or "rating")
         return Declaration([Function.SCORE], [label], [], False)

@@ -31,9 +31,10 @@ impl ComponentizePy {
 /// Returns the command that installs the packages of a project. One with its own world does not need Spin's SDK.
 pub(super) fn installation(project: &Path) -> &'static str {
     if project.join("wit").is_dir() {
-        "python3 -m venv .venv && .venv/bin/pip install componentize-py==0.25.1"
+        "python3 -m venv .venv && .venv/bin/pip install componentize-py~=0.26.0"
     } else {
-        "python3 -m venv .venv && .venv/bin/pip install componentize-py==0.25.1 spin-sdk==5.0.0"
+        // spin-sdk 5.0 does not build with componentize-py 0.26, which generates other bindings.
+        "python3 -m venv .venv && .venv/bin/pip install componentize-py~=0.25.1 spin-sdk~=5.0.0"
     }
 }
 
@@ -76,7 +77,7 @@ impl super::Toolchain for ComponentizePy {
             "if the error names a package that is already present, spin-sdk repeats one of wit/deps: uninstall spin-sdk"
         } else {
             "if the error names a missing package or spin_sdk, activate the environment that has Spin's SDK, or install it: \
-             pip install spin-sdk==5.0.0"
+             pip install componentize-py~=0.25.1 spin-sdk~=5.0.0"
         };
         tools::run(&mut command, project).map_err(|error| anyhow::anyhow!("{error:#}; {hint}"))?;
         Ok(std::fs::read(output)?)
