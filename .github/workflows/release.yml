@@ -26,13 +26,13 @@ jobs:
       image: rust:1-bookworm
       options: --privileged
     steps:
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@v7
       with: {persist-credentials: false}
     - run: rustup toolchain install
     - run: cargo xtask release
       env:
         BIREME_MAINTAINER: ${{ vars.BIREME_MAINTAINER }}
-    - uses: actions/upload-artifact@v6
+    - uses: actions/upload-artifact@v7
       with:
         name: dist-${{ matrix.runner }}
         path: target/dist
@@ -47,9 +47,9 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 15
     steps:
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@v7
       with: {persist-credentials: false}
-    - uses: actions/download-artifact@v7
+    - uses: actions/download-artifact@v8
       with:
         name: dist-${{ matrix.runner }}
         path: dist
@@ -70,7 +70,7 @@ jobs:
     permissions:
       contents: write
     steps:
-    - uses: actions/download-artifact@v7
+    - uses: actions/download-artifact@v8
       with: {pattern: dist-*, path: parts}
     - name: Merge the files of both architectures
       run: |

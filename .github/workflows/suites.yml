@@ -32,7 +32,7 @@ jobs:
     - name: Free the disk space of the runner's unused SDKs
       run: find /unused -mindepth 2 -delete
     # The suite `upgrade` builds the previous release from the history.
-    - uses: actions/checkout@v5
+    - uses: actions/checkout@v7
       with: {persist-credentials: false, fetch-depth: 0}
     - name: Prepare the container
       run: |
@@ -40,9 +40,9 @@ jobs:
         apt-get update
         apt-get install --yes --no-install-recommends iproute2 zstd
         rustup toolchain install
-    - uses: actions/setup-node@v6
+    - uses: actions/setup-node@v7
       with: {node-version: 26}
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with: {init-shell: none, micromamba-binary-path: /usr/local/bin/micromamba}
     # All suites share the debug build, and the gate compiles all of its dependencies.
     - uses: Swatinem/rust-cache@v2
