@@ -14,6 +14,7 @@ const COMPILER: &str = "go-nocgo=1.26.3";
 const PROGRAM: &str = "go/bin/go";
 const MODULES: &str = "go-modules";
 /// The module, its version, and the dependency with its sources. The tests need no other module, and so no proxy of modules.
+/// Version 0.4 has the same `wit` packages, but needs Go 1.27, which is newer than [`COMPILER`].
 const MODULE: (&str, &str) = ("go.bytecodealliance.org/pkg", "v0.2.3");
 const SOURCES: &str = "wit-bindgen-go = \"=0.62.0\"";
 
@@ -22,7 +23,7 @@ pub(crate) fn fetch(workspace: &Workspace) -> anyhow::Result<()> {
     let tools = workspace.tools();
     if !tools.join(PROGRAM).is_file() {
         report("fetching Go");
-        let remedy = "the tests need Go: install micromamba, or link target/tools/go to a folder with Go 1.25 or newer";
+        let remedy = "the tests need Go: install micromamba, or link target/tools/go to a folder with Go 1.26 or newer";
         crate::conda::install(&tools.join("go"), &[COMPILER]).context(remedy)?;
     }
     if !tools.join(MODULES).is_dir() {

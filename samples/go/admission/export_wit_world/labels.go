@@ -22,7 +22,7 @@ func Review(request Request, object, _ wit.Option[*Object]) []Effect {
 	if object.Some().Text("/metadata/labels/" + strings.ReplaceAll(label, "/", "~1")).IsNone() {
 		return []Effect{MakeEffectRefuse(fmt.Sprintf("a %s needs the label %s", request.Kind, label))}
 	}
-	if request.Operation != OperationCreate {
+	if request.Operation != Operation_Create {
 		return nil
 	}
 	return []Effect{MakeEffectSetText(Field{Pointer: "/metadata/annotations/made-by", Value: request.User.Name})}

@@ -11,7 +11,7 @@ import (
 // Declare names the functions and fields that the plugin needs.
 func Declare() Declaration {
 	label := MakeNodeFieldLabel(settings.Get("label").SomeOr("rating"))
-	return Declaration{Functions: []Function{FunctionScore}, NodeFields: []NodeField{label}}
+	return Declaration{Functions: []Function{Function_Score}, NodeFields: []NodeField{label}}
 }
 
 // Score returns a number from 0 to 100 for each node.
