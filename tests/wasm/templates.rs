@@ -305,8 +305,10 @@ mod extended {
         check_templates(&author, "javascript", "JavaScript");
 
         let project = author.folder("Ada's server");
-        author.shell("npm", &["install", "--prefix", &project, "hono@4.6.14"]);
-        let source = "import { Hono } from 'hono'; new Hono().get('/:name', (c) => c.text(`Hi, ${c.req.param('name')}`)).fire();";
+        author.shell("npm", &["install", "--prefix", &project, "hono@5"]);
+        let source = "import { Hono } from 'hono';
+            const app = new Hono().get('/:name', (c) => c.text(`Hi, ${c.req.param('name')}`));
+            addEventListener('fetch', (event) => event.respondWith(app.fetch(event.request)));";
         std::fs::write(format!("{project}/main.js"), source).unwrap();
         author.tool.ok(&["build", &project]);
         let server = author.tool.serve(&project);
