@@ -26,9 +26,6 @@ updates:
     compatible:
       patterns: ["*"]
       update-types: [minor, patch]
-  ignore:
-  # Cargo.toml says why it is pinned.
-  - dependency-name: tryhard
 
 - package-ecosystem: cargo
   directories:

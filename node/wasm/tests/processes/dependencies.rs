@@ -16,13 +16,13 @@ pub(crate) fn read(guest: &str) -> Vec<u8> {
     std::fs::read(fixture(guest)).unwrap()
 }
 
-fn dependency(name: &str, source: Vec<u8>, items: &[&str]) -> Dependency<Vec<u8>> {
+pub(crate) fn dependency(name: &str, source: Vec<u8>, items: &[&str]) -> Dependency<Vec<u8>> {
     let inherits = Inheritance::Only(items.iter().map(ToString::to_string).collect());
     Dependency { name: name.to_owned(), source, export: None, inherits }
 }
 
 /// Writes a composition, and returns its path.
-fn write(env: &TestEnv, root: &[u8], composition: &Composition<Vec<u8>>) -> String {
+pub(crate) fn write(env: &TestEnv, root: &[u8], composition: &Composition<Vec<u8>>) -> String {
     let path = env.dir.path().join("composed.wasm");
     std::fs::write(&path, compose_isolated(root, composition).unwrap()).unwrap();
     path.to_str().unwrap().to_owned()
@@ -30,11 +30,11 @@ fn write(env: &TestEnv, root: &[u8], composition: &Composition<Vec<u8>>) -> Stri
 
 /// The functions of [`command`] that run its guest.
 const PARENT: &str = "(call $own)";
-pub(crate) const DEPENDENCY: &str = "(call $library)";
+const DEPENDENCY: &str = "(call $library)";
 const BOTH: &str = "(i32.or (call $own) (call $library))";
 
 /// Writes a command that has a guest twice: as a part of itself, and as a dependency that inherits `items`.
-pub(crate) fn command(env: &TestEnv, guest: &str, items: &[&str], calls: &str) -> String {
+fn command(env: &TestEnv, guest: &str, items: &[&str], calls: &str) -> String {
     let guest = read(guest);
     let run = inspect(&guest).unwrap().exports.into_iter().find(|name| name.starts_with("wasi:cli/run@")).unwrap();
     let signature = if run.contains("@0.3.") { "async (result (result))" } else { "(result (result))" };

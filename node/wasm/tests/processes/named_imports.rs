@@ -1,9 +1,10 @@
 //! Interfaces that are imported under a name (`implements`).
 
+use spin::Composition;
 use tempfile::TempDir;
 use wasm::{Part, WorkerSpec, compose};
 
-use crate::dependencies::{DEPENDENCY, command, run};
+use crate::dependencies::{dependency, read, run, write};
 use crate::sql::assert_contains;
 use crate::storage::{grant, open_store};
 use crate::support::TestEnv;
@@ -31,23 +32,29 @@ pub(crate) fn each_name_has_its_own_backend_and_needs_its_own_grant() {
     assert_eq!(colors, ["red", "blue", "red", "", ""].map(str::as_bytes));
 }
 
+/// Returns a command that runs its import `job`.
+fn delegate() -> Vec<u8> {
+    let text = r#"(component
+        (import "job" (implements "wasi:cli/run@0.2.3") (instance $job (export "run" (func (result (result))))))
+        (export "wasi:cli/run@0.2.3" (instance $job)))"#;
+    wat::parse_str(text).unwrap()
+}
+
 pub(crate) fn a_dependency_gets_a_named_import_only_if_it_inherits_its_interface() {
     let (env, store) = (TestEnv::new(), TempDir::new().unwrap());
-    for (inherited, expected) in
-        [(&["key_value_stores"][..], "red: ok\nblue: ok"), (&[], "red: refused\nblue: refused")]
-    {
-        let composed = command(&env, GUEST, inherited, DEPENDENCY);
-        assert_contains(&run(&env, &composed, &[], |spec| grant(spec, store.path(), &["red", "blue"])), &[expected]);
+    for (inherited, expected) in [(&["key_value_stores"][..], "red: refused\nblue: ok"), (&[], "blue: refused")] {
+        let dependencies = vec![dependency("wasi:cli", read(GUEST), inherited)];
+        let composed = write(&env, &delegate(), &Composition { dependencies, middleware: Vec::new() });
+        assert_contains(&run(&env, &composed, &[], |spec| grant(spec, store.path(), &["blue"])), &[expected]);
     }
 }
 
 pub(crate) fn an_export_of_the_interface_satisfies_a_named_import() {
-    let root = r#"(component (import "job" (implements "wasi:cli/run@0.2.3") (instance $job (export "run" (func (result (result))))))
-        (export "wasi:cli/run@0.2.3" (instance $job)))"#;
-    let (env, root, guest) = (TestEnv::new(), wat::parse_str(root).unwrap(), crate::dependencies::read(GUEST));
-    let [root, guest] = [&root, &guest].map(|bytes| Part { name: "part", bytes, provides: None });
+    let (env, store, parts) = (TestEnv::new(), TempDir::new().unwrap(), [delegate(), read(GUEST)]);
+    let [root, guest] = parts.each_ref().map(|bytes| Part { name: "part", bytes, provides: None });
     let path = env.dir.path().join("composed.wasm");
     std::fs::write(&path, compose(root, &[guest]).unwrap()).unwrap();
 
-    assert_contains(&run(&env, path.to_str().unwrap(), &[], |_| {}), &["random: ok"]);
+    let output = run(&env, path.to_str().unwrap(), &[], |spec| grant(spec, store.path(), &["blue"]));
+    assert_contains(&output, &["red: refused\nblue: ok", "random: ok"]);
 }
