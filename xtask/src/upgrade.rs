@@ -13,9 +13,6 @@ use crate::{process, report};
 
 /// The commit of the previous release.
 pub(crate) const PREVIOUS_RELEASE: &str = "e8756d1eee59693dcae732a3c50278fd307b8387";
-/// Options that give that commit's dependencies the profile and features of the debug build, so that they are reused.
-const MATCHING_OPTIONS: [&str; 2] =
-    ["--workspace", "--features=reqwest/json,reqwest/query,ring/std,serde_json/float_roundtrip"];
 
 /// Variable that tells the tests which binary to begin with.
 pub(crate) const OLD_BINARY: &str = "BIREME_OLD";
@@ -80,7 +77,8 @@ fn extract(workspace: &Workspace, directory: &Path) -> anyhow::Result<()> {
 /// Builds the binary of another source tree with the compiled dependencies of the debug build, and returns its path.
 fn build(workspace: &Workspace, source: &Path) -> anyhow::Result<PathBuf> {
     let mut cargo = process::cargo(source);
-    cargo.args(["build", "--locked", "--bin=bireme"]).args(MATCHING_OPTIONS).env("CARGO_INCREMENTAL", "0");
+    // `--workspace` gives the dependencies the features of the debug build, so that they are reused.
+    cargo.args(["build", "--locked", "--bin=bireme", "--workspace"]).env("CARGO_INCREMENTAL", "0");
     // Only the intermediate artifacts are shared, so `target/debug/bireme` stays the current binary.
     cargo.env("CARGO_BUILD_BUILD_DIR", &workspace.target).arg("--target-dir=target");
     // Cargo hashes the wrapper into the file names of workspace members. One that does nothing keeps the two trees apart

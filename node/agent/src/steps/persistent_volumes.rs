@@ -9,7 +9,6 @@ use node_client::pod;
 use seam::blocking;
 use serde_json::json;
 use volumes::backing::Backing;
-use volumes::persistent::Provisioning;
 use volumes::source::VolumeSource;
 use volumes::{VolumeError, VolumeSetup};
 
@@ -37,12 +36,7 @@ impl StepRunner {
         let is_prepared = volumes.is_prepared(&setup.name);
         let is_replacement = has_changed && is_prepared && recorded.is_some();
         if has_changed {
-            let predates_records = is_prepared && recorded.is_none() && found.is_some_and(|found| found.has_data);
-            match self.record_use(&volume.name, is_prepared).await {
-                // A pod that release 0.1 started keeps restarting on its data during an API outage.
-                Err(VolumeError::Record { cause, .. }) if predates_records && cause.is_retryable() => {}
-                backing => *volume.backing = backing?,
-            }
+            *volume.backing = self.record_use(&volume.name, is_prepared).await?;
         }
 
         if !is_prepared && volume.backing.enforced_size.is_some() {
@@ -109,11 +103,6 @@ impl StepRunner {
             match self.write_use_record(&volume, &record).await {
                 Ok(()) => {}
                 Err(error) if error.has_code(409) => continue,
-                // During an upgrade, an older API server lets nodes annotate only provisioned volumes.
-                Err(error) if error.has_code(403) && backing.kind != Provisioning::CreatedOnUse => {
-                    let message = format!("A loss of volume {name} may go unnoticed: {error}");
-                    self.record_event(None, EventType::Warning, "VolumeUseNotRecorded", message);
-                }
                 Err(error) => return Err(failed(error)),
             }
             backing.record = Some(record);
