@@ -167,3 +167,27 @@ fn ended(container: Container, now: Timestamp) -> Container {
     };
     Container { state: ContainerState::Exited(exit), ..container }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_containers_of_an_evicted_pod_stay_terminated() {
+        let state = json!({ "terminated": { "exitCode": 0 } });
+        let status = json!({ "name": "a", "containerID": "id", "image": "i", "imageID": "i", "ready": false,
+            "restartCount": 0, "state": state });
+        let pod: Pod = serde_json::from_value(json!({
+            "spec": { "containers": [{ "name": "a", "image": "i" }] },
+            "status": { "phase": "Failed", "containerStatuses": [status] },
+        }))
+        .unwrap();
+
+        // The sandbox of a dense pod has no process whose end would show that it was stopped.
+        let mut observed = ObservedPod { sandbox: SandboxState::Ready, ..ObservedPod::default() };
+        restore(&mut observed, &pod, from_status(&pod), Timestamp::UNIX_EPOCH);
+        assert_eq!(observed.container("a").exit().map(|exit| exit.code), Some(0));
+    }
+}

@@ -354,7 +354,7 @@ impl ObservedPod {
     /// Turns the containers of earlier sandboxes into last states, so that they start again. Init containers and sidecars
     /// run in every sandbox; other containers that have ended for good stay as they are.
     pub(crate) fn retire_earlier_containers(&mut self, pod: &Pod) {
-        let Some(spec) = &pod.spec else { return };
+        let Some(spec) = pod.spec.as_ref().filter(|_| !pod::has_ended(pod)) else { return };
         let restarts_all = restart_all::trigger(spec, self).is_some();
         for (name, state) in self.containers.iter_mut().filter(|(_, state)| state.of_earlier_sandbox) {
             let is_final = match (pod::find_container(spec, name), state.exit()) {

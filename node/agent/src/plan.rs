@@ -23,6 +23,7 @@ use seam::Timestamp;
 use crate::desired_state::{self, DesiredState};
 use crate::observed::{ObservedPod, SandboxState};
 use crate::resources::Resources;
+use crate::termination::Termination;
 
 /// A step to begin.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,6 +75,8 @@ pub(crate) enum Step {
         /// Longest time for the hook.
         grace: Duration,
     },
+    /// Let the pod fail.
+    Terminate(Termination),
     /// Remove a sandbox whose shim died or is outdated, so that another can be created.
     RemoveLostSandbox,
     /// Restart all containers of the pod, beginning with the init containers.

@@ -32,6 +32,11 @@ impl Termination {
         Self { reason: "Terminated", disruption: Some(message.clone()), message, grace }
     }
 
+    /// The node has to stop a container that may not restart.
+    pub(crate) fn interrupted(message: String, grace: Duration) -> Self {
+        Self { reason: "Interrupted", disruption: Some(message.clone()), message, grace }
+    }
+
     /// A critical pod needs the resources. The pod keeps its own grace period.
     pub(crate) fn preempted() -> Self {
         let disruption = Some("Pod was preempted by Kubelet to accommodate a critical pod.".to_owned());

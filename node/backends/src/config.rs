@@ -86,7 +86,7 @@ pub enum KeyValueConfig {
     Nats {
         /// `nats://` or `tls://` URL.
         url: Confidential,
-        /// Name of the bucket; by default the label.
+        /// Name of the bucket; by default the label, with underscores for dots.
         bucket: Option<String>,
     },
 }

@@ -84,7 +84,8 @@ impl RuntimeConfig {
             self.sqlite_database.contains_key(label)
                 || (label == DEFAULT_LABEL && !self.postgres_database.contains_key(label))
         };
-        let has_blobs = self.blob_store.get(DEFAULT_LABEL).is_none_or(|config| *config == BlobConfig::Default {});
+        let has_blobs = !self.blob_store.contains_key(DEFAULT_LABEL)
+            || self.blob_store.values().any(|config| *config == BlobConfig::Default {});
         key_value.iter().any(is_key_value) || databases.iter().any(is_database) || (has_blobs && !containers.is_empty())
     }
 }

@@ -98,7 +98,9 @@ impl Backends {
                 Some(KeyValueConfig::Redis { url }) => Ok(Arc::new(RedisStore(self.redis(&url.0)?)) as _),
                 Some(KeyValueConfig::Nats { url, bucket }) => {
                     let server = NatsServer::new(&url.0, &self.network)?;
-                    Ok(Arc::new(NatsStore::new(server, bucket.as_deref().unwrap_or(label))) as _)
+                    // The labels of named imports have dots, which NATS does not allow.
+                    let bucket = bucket.clone().unwrap_or_else(|| label.replace('.', "_"));
+                    Ok(Arc::new(NatsStore::new(server, &bucket)) as _)
                 }
             }
         };

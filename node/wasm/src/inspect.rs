@@ -5,6 +5,7 @@ mod preview1;
 mod type_only;
 mod unsupported;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
@@ -141,6 +142,24 @@ pub fn leading_imports(start: &[u8]) -> Vec<String> {
     // Reading ends with an error where the bytes are cut off.
     drop(read(start, &mut artifact));
     artifact.imports
+}
+
+/// Returns the names under which a component imports interfaces, each with its interface.
+#[must_use]
+pub fn named_imports(bytes: &[u8]) -> BTreeMap<String, String> {
+    let (mut named, mut depth) = (BTreeMap::new(), 0_usize);
+    for payload in Parser::new(0).parse_all(bytes).map_while(Result::ok) {
+        match payload {
+            Payload::ModuleSection { .. } | Payload::ComponentSection { .. } => depth += 1,
+            Payload::End(_) => depth = depth.saturating_sub(1),
+            Payload::ComponentImportSection(section) if depth == 0 => {
+                let names = section.into_iter().map_while(Result::ok).map(|import| import.name);
+                named.extend(names.filter_map(|name| Some((name.name.to_owned(), name.implements?.to_owned()))));
+            }
+            _ => {}
+        }
+    }
+    named
 }
 
 /// Adds the format, imports and exports to `artifact`.

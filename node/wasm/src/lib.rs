@@ -39,7 +39,7 @@ pub use componentize::{ConversionError, componentize, is_module, mark_as_compone
 pub use compose::{ComposeError, MAX_DEPENDENCIES, Part, compose, compose_isolated, imports_of_dependencies};
 pub use engine::{Compiler, EngineKind};
 pub use inspect::{
-    Artifact, InspectError, MissingImport, Unsupported, inspect, leading_imports, missing_imports,
+    Artifact, InspectError, MissingImport, Unsupported, inspect, leading_imports, missing_imports, named_imports,
     unimplemented_imports, unprovided_imports,
 };
 pub use tmp::{TMP, needs_tmp};

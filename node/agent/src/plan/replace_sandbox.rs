@@ -25,7 +25,8 @@ pub(super) fn plan(spec: &PodSpec, observed: &ObservedPod, now: Timestamp, plan:
         return false;
     }
 
-    terminate::interrupt_containers(spec, observed, pod::grace(spec), now, plan);
+    let why = "The pod needs a new sandbox after an upgrade or a change of its addresses";
+    terminate::interrupt_containers(spec, observed, why, pod::grace(spec), now, plan);
     if !observed.containers.values().any(|state| state.alive() || state.creating.busy) {
         step_if_due(&observed.removing, now, Step::RemoveLostSandbox, plan);
     }

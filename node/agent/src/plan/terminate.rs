@@ -12,6 +12,7 @@ use crate::history::UNKNOWN_EXIT_CODE;
 use crate::observed::{ObservedPod, PreStop, SandboxState};
 use crate::plan::run::step_if_due;
 use crate::plan::{Plan, Step};
+use crate::termination::Termination;
 
 /// Shortest grace period, also for pods deleted by force, as in the kubelet.
 const GRACE_MIN: Duration = Duration::from_secs(1);
@@ -66,20 +67,31 @@ fn remaining_grace(spec: &PodSpec, verdict: &DesiredState, now: Timestamp) -> Du
     left.max(GRACE_MIN)
 }
 
-/// Stops the containers of a pod that goes on later. Their restart policies treat them as failed.
+/// Stops the containers of a pod that goes on later, because of `why`. Their restart policies treat them as failed. If one
+/// of them would not run again, the whole pod fails, as after an eviction.
 pub(super) fn interrupt_containers(
     spec: &PodSpec,
     observed: &ObservedPod,
+    why: &str,
     grace: Duration,
     now: Timestamp,
     plan: &mut Plan,
 ) {
-    stop_containers(spec, observed, grace, now, plan);
     // A container that exits with code 0 on the stop signal has not completed its work.
+    let runs_again = |name: &str| {
+        pod::find_container(spec, name)
+            .is_some_and(|(role, container)| pod::should_restart(spec, role, &container, UNKNOWN_EXIT_CODE))
+    };
+    let mut names = pod::init_containers(spec).iter().chain(&spec.containers).map(|container| &container.name);
+    if let Some(name) = names.find(|name| observed.container(name).running() && !runs_again(name)) {
+        let message = format!("Container {name} was stopped before its end, and may not restart. {why}");
+        return plan.add_step(Step::Terminate(Termination::interrupted(message, grace)));
+    }
+
+    stop_containers(spec, observed, grace, now, plan);
     for step in &mut plan.steps {
         if let Step::Stop { container, replaced, .. } = step {
-            *replaced = pod::find_container(spec, container)
-                .is_some_and(|(role, container)| pod::should_restart(spec, role, &container, UNKNOWN_EXIT_CODE));
+            *replaced = runs_again(container);
         }
     }
 }

@@ -105,6 +105,7 @@ fn check(pod: &Pod, observed: &ObservedPod, expected: &[&str]) -> Plan {
             }
             Step::Stop { container, grace, .. } => format!("stop {container} {}s", grace.as_secs()),
             Step::RunPreStop { container, grace, .. } => format!("prestop {container} {}s", grace.as_secs()),
+            Step::Terminate(termination) => format!("fail as {}", termination.reason),
             other => format!("{other:?}").to_lowercase(),
         })
         .collect();

@@ -34,6 +34,6 @@ pub(super) fn plan(spec: &PodSpec, observed: &ObservedPod, now: Timestamp, plan:
             plan.set_waiting(&container.name, REASON, message.clone());
         }
     }
-    terminate::interrupt_containers(spec, observed, pod::grace(spec).min(GRACE_MAX), now, plan);
+    terminate::interrupt_containers(spec, observed, &message, pod::grace(spec).min(GRACE_MAX), now, plan);
     true
 }

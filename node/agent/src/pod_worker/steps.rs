@@ -72,6 +72,8 @@ impl PodWorker {
                 self.spawn_step(runner.stop(container, id, grace, why, hooked));
             }
             Step::RestartAllContainers { trigger: because } => self.observed.restart_all_containers(pod, &because, now),
+            // As a signal, it makes the worker plan again.
+            Step::Terminate(termination) => self.handle.send(PodSignal::Terminate(termination)),
             Step::RemoveLostSandbox => {
                 self.observed.removing.begin();
                 self.spawn_step(runner.remove_lost_sandbox());

@@ -28,7 +28,7 @@ fn json(artifact: &wasm::Artifact, bytes: &[u8]) -> anyhow::Result<String> {
     let report = json!({
         "form": artifact.form, "entry": artifact.entry, "digest": Digest::of(bytes).to_string(), "size": bytes.len(),
         "imports": artifact.imports, "unknownImports": unknown, "exports": artifact.exports,
-        "unimplementedImports": wasm::unimplemented_imports(artifact),
+        "unimplementedImports": wasm::unimplemented_imports(artifact), "namedImports": wasm::named_imports(bytes),
     });
     Ok(serde_json::to_string_pretty(&report)? + "\n")
 }
@@ -82,6 +82,11 @@ fn text(artifact: &wasm::Artifact, bytes: &[u8]) -> String {
         }
     };
     list("imports", &artifact.imports);
+    let named =
+        Vec::from_iter(wasm::named_imports(bytes).iter().map(|(name, interface)| format!("{name}: {interface}")));
+    if !named.is_empty() {
+        list("named imports", &named);
+    }
     list("exports", &artifact.exports);
     out
 }

@@ -200,5 +200,7 @@ fn only_the_release_candidates_that_spin_runs_are_entry_points() {
 #[test]
 fn a_named_import_is_listed_as_its_interface() {
     let text = r#"(component (import "cache" (implements "wasi:keyvalue/store@0.2.0-draft") (instance)))"#;
-    assert_eq!(inspect(&wat::parse_str(text).unwrap()).unwrap().imports, ["wasi:keyvalue/store@0.2.0-draft"]);
+    let bytes = wat::parse_str(text).unwrap();
+    assert_eq!(inspect(&bytes).unwrap().imports, ["wasi:keyvalue/store@0.2.0-draft"]);
+    assert_eq!(named_imports(&bytes)["cache"], "wasi:keyvalue/store@0.2.0-draft");
 }

@@ -36,13 +36,31 @@ fn containers_stop_in_order_with_their_hooks_and_grace_period() {
 }
 
 #[test]
-fn a_stopped_container_runs_again_unless_its_policy_is_never() {
-    for (policy, expected) in [("Always", true), ("OnFailure", true), ("Never", false)] {
+fn a_stopped_container_runs_again() {
+    for policy in ["Always", "OnFailure"] {
         let containers = json!([{ "name": "a", "image": "i" }, { "name": "b", "image": "i" }]);
         let pod = pod(json!({ "restartPolicy": policy, "containers": containers }));
         let plan = check(&pod, &refused("a", vec![running("b")]), &["stop b 30s"]);
-        assert!(matches!(plan.steps[..], [Step::Stop { replaced, .. }] if replaced == expected), "{policy}");
+        assert!(matches!(plan.steps[..], [Step::Stop { replaced: true, .. }]), "{policy}");
     }
+}
+
+#[test]
+fn a_pod_fails_if_a_stopped_container_may_not_restart_even_if_that_exits_with_0() {
+    let pod = pod(json!({
+        "restartPolicy": "Never",
+        "initContainers": [{ "name": "side", "image": "i", "restartPolicy": "Always" }],
+        "containers": [{ "name": "job", "image": "i" }],
+    }));
+    let mut observed = refused("side", vec![exited("side", 0, 1), running("job")]);
+    let plan = check(&pod, &observed, &["fail as Interrupted"]);
+    let [Step::Terminate(termination)] = &plan.steps[..] else { unreachable!() };
+    assert!(termination.disruption.is_some());
+
+    observed.termination = Some(termination.clone());
+    check(&pod, &observed, &["stop job 30s"]);
+    observed.update_container(exited("job", 0, 0));
+    assert!(matches!(desired_state::desired_state(&pod, &observed, now()), DesiredState::Failed { .. }));
 }
 
 #[test]
