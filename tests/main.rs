@@ -21,5 +21,6 @@ mod node;
 mod packaging;
 mod plugins;
 mod pods;
+mod releases;
 mod wasm;
 mod workloads;
