@@ -15,6 +15,7 @@ serve() {
 # The images contain no program, which keeps them small. Their containers mount the machine's busybox.
 BUSYBOX_VOLUME='{name: busybox, hostPath: {path: /bin/busybox, type: File}}'
 BUSYBOX_MOUNT='{name: busybox, mountPath: /bin/busybox, readOnly: true}'
+# shellcheck disable=SC2034 # The scripts that load this file use it.
 BUSYBOX_BIND=type=bind,source=/bin/busybox,target=/bin/busybox,readonly
 
 # linux_pod IMAGE COMMAND [PVC]: prints the fields of a pod's specification. The PVC is mounted at /data.

@@ -278,6 +278,8 @@ take_backups() {
 # Saves what this release says about its data, for the test to compare.
 save_expectations() {
     local kinds=configmaps,secrets,serviceaccounts,roles,rolebindings,services,pvc,pods,deployments,replicasets,statefulsets
+    # Release 0.1.0 serves this default, which Kubernetes and later releases omit.
+    local without_zero='del(.spec.minReadySeconds | select(. == 0))'
     {
         k get "$kinds" --output json
         k get namespaces,nodes,pv,storageclasses --output json
@@ -285,7 +287,7 @@ save_expectations() {
             k get widgets --output json
             k get crds --field-selector metadata.name=widgets.example.com --output json
         fi
-    } | jq --slurp '[.[].items[]]' > "$SAMPLE/expected/objects.json"
+    } | jq --slurp "[.[].items[] | $without_zero]" > "$SAMPLE/expected/objects.json"
     bireme image ls --quiet --no-trunc | sort -u > "$SAMPLE/expected/images"
     if since 0.1.2; then docker_objects > "$SAMPLE/expected/docker"; fi
 }
