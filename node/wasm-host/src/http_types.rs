@@ -45,13 +45,15 @@ fn setter<R: 'static>(
     set: fn(&mut R, Option<Authority>),
 ) -> impl Fn(StoreContextMut<'_, ComponentState>, Parameters<R>) -> Outcome {
     move |mut store, (request, text)| {
+        // Spin's SDKs write a relative URL with only a port.
+        let needs_host = !store.data().is_spin_component();
         let request = store.data_mut().table.get_mut(&request)?;
-        let authority = text.map(|text| parse(&text).ok_or(())).transpose();
+        let authority = text.map(|text| parse(&text, needs_host).ok_or(())).transpose();
         Ok((authority.map(|authority| set(request, authority)),))
     }
 }
 
-fn parse(text: &str) -> Option<Authority> {
+fn parse(text: &str, needs_host: bool) -> Option<Authority> {
     let authority: Authority = text.parse().ok()?;
-    (!authority.host().is_empty() && port(&authority).is_ok()).then_some(authority)
+    (!(needs_host && authority.host().is_empty()) && port(&authority).is_ok()).then_some(authority)
 }
