@@ -84,7 +84,7 @@ fn serve_ingress(cluster: &mut Cluster, images: &Images) {
     let trusted = identity.cert.der().to_vec();
     let get = |path: &str| get(&trusted, path).unwrap_or_else(|error| error.to_string());
     let served = support::wait::poll(LIMIT, || {
-        (get("/").contains("from linux") && get("/api/x").contains("/api/x\r\n")).then_some(())
+        (get("/").contains("from linux") && get("/api/x").contains("\r\n/api/x")).then_some(())
     });
     if served.is_none() {
         let events = kubectl.ok(&["get", "events,ingresses,ingressclasses,pods"]);
@@ -299,7 +299,7 @@ spec:
     kubectl.create(&service("marker", "selector: {app: linux}, ports: [{port: 80, targetPort: 8080}]"));
     wait_for_linux_pod(cluster, "marker.example", "/");
     let response = support::http::get_host("127.0.0.1", 80, "lazy", "/awake");
-    if !response.contains("/awake\r\n") {
+    if !response.contains("\r\n/awake") {
         let objects = kubectl.ok(&["get", "deployments,pods,events,services"]);
         cluster.fail(&format!("the request was not held until a pod had started: {response}\n{objects}"));
     }

@@ -46,7 +46,7 @@ fn request(address: &str, port: u16, path: &str) -> Duration {
         Some((response, started.elapsed()))
     });
     let (response, time) = answered.unwrap_or_else(|| panic!("{address}:{port} refuses connections"));
-    assert!(response.contains(&format!("{path}\r\n")), "{response}");
+    assert!(response.contains(&format!("\r\n{path}")), "{response}");
     time
 }
 

@@ -63,7 +63,7 @@ spec:
     let routed = support::wait::poll(LIMIT, || route().contains("dev lo").then_some(()));
     assert!(routed.is_some(), "the node has no route to the range: {}", route());
     let response = support::http::get(ADDRESS, 80, "/from-the-node");
-    assert!(response.contains("/from-the-node\r\n"), "{response}");
+    assert!(response.contains("\r\n/from-the-node"), "{response}");
 
     kubectl.ok(&["delete", "servicecidr", "more", "--wait=false"]);
     let terminating = "--for=jsonpath={.status.conditions[0].reason}=Terminating";
@@ -73,7 +73,7 @@ spec:
         "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR";
     assert_eq!(message, expected);
     let response = support::http::get(ADDRESS, 80, "/while-it-goes");
-    assert!(response.contains("/while-it-goes\r\n"), "{response}");
+    assert!(response.contains("\r\n/while-it-goes"), "{response}");
     kubectl.ok(&["delete", "service", "web"]);
     kubectl.ok(&["wait", "--for=delete", "servicecidr/more", TIMEOUT]);
     if support::wait::poll(LIMIT, || (!route().contains("dev lo")).then_some(())).is_none() {

@@ -140,7 +140,7 @@ fn pods_alone_and_dense_reach_services_by_name_without_root() {
     }
     kubectl.ok(&["wait", "--for=condition=Ready", "pod", "--all", TIMEOUT]);
     for (name, port) in pods {
-        assert!(fetch(port, &format!("/{name}")).contains(&format!("/{name}\r\n")));
+        assert!(fetch(port, &format!("/{name}")).contains(&format!("\r\n/{name}")));
     }
     let (_, port) = pods[2];
     kubectl.create(&format!(

@@ -111,7 +111,7 @@ spec:
     assert!(response.contains("/from-a-pod"), "{response}");
     for turn in 1..=20 {
         let response = support::http::get(&address, 80, &format!("/turn-{turn}"));
-        assert!(response.contains(&format!("/turn-{turn}\r\n")), "request {turn} from the node: {response}");
+        assert!(response.contains(&format!("\r\n/turn-{turn}")), "request {turn} from the node: {response}");
     }
     kubectl.ok(&["delete", "deployment", "web"]);
 }

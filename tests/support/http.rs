@@ -33,7 +33,7 @@ pub(crate) fn get_body(address: &str, port: u16, path: &str, timeout: Duration) 
 }
 
 /// The body of a successful response, unless it was cut off. It must not contain CRLF.
-fn complete_body(response: &str) -> Option<String> {
+pub(crate) fn complete_body(response: &str) -> Option<String> {
     let (head, body) = response.strip_prefix("HTTP/1.1 200")?.split_once("\r\n\r\n")?;
     if head.contains("chunked") {
         return Some(body.strip_suffix("0\r\n\r\n")?.split("\r\n").skip(1).step_by(2).collect());

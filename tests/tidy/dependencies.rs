@@ -179,6 +179,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "dns",
             "filter-protocol",
             "ingress",
+            "wasm",
         ],
     ),
     (
@@ -214,7 +215,7 @@ const WRAPPED: [(&str, &[&str]); 6] = [
     ("rustic", &["backup-repository"]),
     ("openraft", &["store"]),
     ("redb", &["store"]),
-    ("wasmtime", &["wasm", "wasm-host"]),
+    ("wasmtime", &["wasm", "wasm-host", "fuzz"]),
     ("tonic", &["cri", "buildkit", "node-plugins"]),
 ];
 

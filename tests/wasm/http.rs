@@ -26,10 +26,7 @@ fn an_annotation_sets_how_many_requests_an_instance_serves() {
         let address = field(&kubectl, &object, ".status.podIP");
         for count in counts {
             let response = support::http::get(&address, 80, "/count");
-            assert!(
-                response.ends_with(&format!("\r\n1\r\n{count}\r\n0\r\n\r\n")),
-                "{policy}, expected {count}: {response}"
-            );
+            assert_eq!(support::http::complete_body(&response).as_deref(), Some(count), "{policy}: {response}");
         }
     }
 }
@@ -99,9 +96,11 @@ fn requests_traps_and_instances_are_counted_in_metrics() {
         ("wasm_requests_total{outcome=\"late\"}", 0),
         ("wasm_requests_total{outcome=\"refused\"}", 0),
         ("wasm_traps_total{}", 1),
-        ("wasm_instances_created_total{}", 3),
     ];
-    check_values(&metrics(&kubectl, "counted", 3), &expected);
+    let counted = metrics(&kubectl, "counted", 3);
+    check_values(&counted, &expected);
+    // The third request can get a rewound instance.
+    assert!(matches!(value(&counted, "wasm_instances_created_total{}"), Some(2.0 | 3.0)), "{counted}");
 
     // The guest may get only a small part of its half second.
     let mut spins = 0;

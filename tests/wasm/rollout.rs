@@ -33,7 +33,7 @@ impl Client {
             .write_all(format!("POST / HTTP/1.1\r\nHost: web\r\nConnection: {}\r\n\r\n", self.connection).as_bytes())?;
 
         let (mut response, mut buffer) = (String::new(), [0; 1024]);
-        while !response.ends_with("\r\n0\r\n\r\n") {
+        while crate::support::http::complete_body(&response).is_none() {
             let length = stream.read(&mut buffer)?;
             response += &String::from_utf8_lossy(&buffer[..length]);
             if length == 0 || !response.starts_with("HTTP/1.1 200") {

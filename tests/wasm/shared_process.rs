@@ -58,7 +58,7 @@ fn pods_of_a_namespace_share_a_process_but_no_address() {
     let ips = ["one", "two"].map(|name| field(&kubectl, &format!("pod/{name}"), ".status.podIP"));
     assert_ne!(ips[0], ips[1]);
     for ip in &ips {
-        assert!(support::http::get(ip, 80, "/direct").contains("/direct\r\n"));
+        assert!(support::http::get(ip, 80, "/direct").contains("\r\n/direct"));
     }
     let addresses = "{.items[*].endpoints[*].addresses[0]}";
     let endpoints = || {
@@ -71,7 +71,7 @@ fn pods_of_a_namespace_share_a_process_but_no_address() {
     wait::poll(LIMIT, || std::net::TcpStream::connect((address.as_str(), 80)).ok())
         .expect("the Service accepts connections");
     for turn in 0..20 {
-        assert!(support::http::get(&address, 80, &format!("/turn-{turn}")).contains(&format!("/turn-{turn}\r\n")));
+        assert!(support::http::get(&address, 80, &format!("/turn-{turn}")).contains(&format!("\r\n/turn-{turn}")));
     }
 
     let (first, second) = (workers(cluster, "together"), workers(cluster, "elsewhere"));
@@ -172,7 +172,7 @@ fn killing_the_shared_process_restarts_its_pods_and_killing_the_agent_does_not()
         assert!(last.contains("137") && last.contains("shared with other pods"), "{last}");
         let ip = field(&kubectl, &format!("pod/{name}"), ".status.podIP");
         kubectl.ok(&["wait", "--for=condition=Ready", &format!("pod/{name}"), TIMEOUT]);
-        assert!(support::http::get(&ip, 80, "/again").contains("/again\r\n"));
+        assert!(support::http::get(&ip, 80, "/again").contains("\r\n/again"));
     }
     wait_for_field(&cluster, &kubectl, "pod/once", ".status.phase", "Failed");
     wait_for_field(&cluster, &kubectl, "pod/once", &format!("{ENDED}.exitCode"), "137");

@@ -19,7 +19,7 @@ const COVERAGE: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-l
 /// Limits for an input: its length in bytes, the time in seconds, and the memory in megabytes.
 const LIMITS: [&str; 3] = ["-max_len=8192", "-timeout=10", "-rss_limit_mb=2048"];
 /// Targets that need the node's crates.
-const NODE_TARGETS: [&str; 14] = [
+const NODE_TARGETS: [&str; 15] = [
     "request-target",
     "forwarded-for",
     "proxy-header",
@@ -34,6 +34,7 @@ const NODE_TARGETS: [&str; 14] = [
     "docker-body",
     "docker-parameter",
     "policy-metadata",
+    "rewinding",
 ];
 
 /// Runs one target, or all one after another, up to the first input that fails.

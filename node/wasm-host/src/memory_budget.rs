@@ -20,6 +20,7 @@ use ledger::Ledger;
 pub use ledger::Priority;
 pub use limiter::{MAX_TABLE_ELEMENTS, StoreLimiter};
 use usage::ResidentSet;
+pub use usage::page_size;
 
 /// Memory that a process uses without a guest and that its resident set does not show, such as pages copied from the zygote.
 const PROCESS_OVERHEAD: usize = 4 << 20;
@@ -128,6 +129,11 @@ impl MemoryBudget {
     /// Whether this many new instances could run at the same moment.
     pub fn has_room_for(&self, instances: usize) -> bool {
         self.ledger.lock().has_room_for(instances)
+    }
+
+    /// Whether an instance waits for memory.
+    pub fn has_waiting(&self) -> bool {
+        self.ledger.lock().has_waiting()
     }
 
     /// Charges memory that is in use already, even if that exceeds the limit.

@@ -247,12 +247,30 @@ impl StoreFactory {
         engine: &Engine,
         change: impl FnOnce(&mut WasiCtxBuilder),
     ) -> Store<ComponentState> {
+        let limiter = StoreLimiter::new(&self.budget).limited_to(self.instance_memory);
+        let mut store = Store::new(engine, self.component_state(limiter, change));
+        store.limiter(|state| &mut state.limiter);
+        store.set_max_component_handles(MAX_HANDLES);
+        store.set_max_fibers(self.budget.max_stacks());
+        // The host copies the arguments of a call. With the guest's own copy, larger ones would get the container killed.
+        store.set_hostcall_fuel(store.hostcall_fuel().min(self.budget.max_copy()));
+        yield_each_tick(&mut store);
+        store
+    }
+
+    /// Gives a store the state of a new one, except for its limiter. That ends all its resources.
+    pub fn renew(&self, store: &mut Store<ComponentState>) {
+        let limiter = store.data_mut().limiter.take();
+        *store.data_mut() = self.component_state(limiter, |_| {});
+    }
+
+    fn component_state(&self, limiter: StoreLimiter, change: impl FnOnce(&mut WasiCtxBuilder)) -> ComponentState {
         let mut table = ResourceTable::new();
         table.set_max_capacity(MAX_RESOURCES);
         let redirected = RedirectedPeers::default();
         let mut context = self.wasi_context(&redirected);
         change(&mut context);
-        let state = ComponentState {
+        ComponentState {
             wasi: context.build(),
             environment: Arc::clone(&self.environment),
             has_open_directories: false,
@@ -266,16 +284,8 @@ impl StoreFactory {
             outgoing: self.outgoing.clone(),
             host: Arc::clone(&self.host),
             messaging: interfaces::messaging::MessagingState::default(),
-            limiter: StoreLimiter::new(&self.budget).limited_to(self.instance_memory),
-        };
-        let mut store = Store::new(engine, state);
-        store.limiter(|state| &mut state.limiter);
-        store.set_max_component_handles(MAX_HANDLES);
-        store.set_max_fibers(self.budget.max_stacks());
-        // The host copies the arguments of a call. With the guest's own copy, larger ones would get the container killed.
-        store.set_hostcall_fuel(store.hostcall_fuel().min(self.budget.max_copy()));
-        yield_each_tick(&mut store);
-        store
+            limiter,
+        }
     }
 
     /// Creates a store for an instance of a module.

@@ -18,7 +18,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{Mutex, Semaphore, oneshot};
 use wasm::Abi;
 use wasmtime::component::{Accessor, Component, InstancePre, Linker, ResourceTable};
-use wasmtime::{Engine, Error, Result, Store};
+use wasmtime::{Enabled, Engine, Error, PoolingAllocationConfig, Result, Store};
 use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
 use wasmtime_wasi_http::p2::bindings::http::types::Scheme;
 use wasmtime_wasi_http::p2::bindings::{Proxy, ProxyPre};
@@ -32,6 +32,10 @@ const LINKED: [&str; 7] =
 
 /// Instances for single requests that exist at a time. Further requests wait, because they would fail in a full pool.
 static INSTANCE_SLOTS: Semaphore = Semaphore::const_new(64);
+
+/// Bytes of each memory and table that the pool keeps, and the size of its tables.
+const KEEP_RESIDENT: usize = 4 << 20;
+const TABLE_ELEMENTS: usize = 65_536;
 
 /// Lifetime of an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -203,17 +207,22 @@ async fn serve(component: Arc<GuestPre>, address: SocketAddr, lifetime: Lifetime
     }
 }
 
-/// Compiles a component for the engine that a busy worker would use.
-fn load(file: &str, lifetime: Lifetime) -> Result<Component> {
-    let compile =
-        |abi| Component::from_file(&Engine::new(&wasm::engine::config(wasm::EngineKind::PerRequest, abi))?, file);
-    let component = compile(Abi::Sync).or_else(|_| compile(Abi::Async))?;
-    match wasm::engine::resident_config(&component, wasm::Compiler::Optimizing) {
-        Some(config) if lifetime == Lifetime::Request && wasm::open_page_map() => {
-            Component::from_file(&Engine::new(&config)?, file)
-        }
-        _ => Ok(component),
+/// Compiles a component for Wasmtime's fastest pool, which resets memories in place.
+fn load(file: &str) -> Result<Component> {
+    let mut pool = PoolingAllocationConfig::new();
+    pool.max_core_instance_size(KEEP_RESIDENT)
+        .max_component_instance_size(KEEP_RESIDENT)
+        .table_elements(TABLE_ELEMENTS);
+    pool.total_core_instances(u32::MAX);
+    if PoolingAllocationConfig::is_pagemap_scan_available() {
+        pool.pagemap_scan(Enabled::Yes).linear_memory_keep_resident(KEEP_RESIDENT).table_keep_resident(KEEP_RESIDENT);
     }
+
+    let compile = |abi| {
+        let mut config = wasm::engine::config(wasm::EngineKind::Compile, abi);
+        Component::from_file(&Engine::new(config.allocation_strategy(pool.clone()))?, file)
+    };
+    compile(Abi::Sync).or_else(|_| compile(Abi::Async))
 }
 
 fn main() -> Result<()> {
@@ -226,7 +235,7 @@ fn main() -> Result<()> {
         "connection" => Lifetime::Connection,
         other => return Err(Error::msg(format!("{other:?} is neither `request` nor `connection`"))),
     };
-    let component = load(file, lifetime)?;
+    let component = load(file)?;
     let engine = component.engine().clone();
     let mut linker = Linker::new(&engine);
     wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;

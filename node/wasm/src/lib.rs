@@ -27,6 +27,8 @@ mod release_candidates;
 
 pub mod plugins;
 
+pub mod rewind;
+
 mod sys;
 
 mod tmp;
@@ -42,6 +44,7 @@ pub use inspect::{
     Artifact, InspectError, MissingImport, Unsupported, inspect, leading_imports, missing_imports, named_imports,
     unimplemented_imports, unprovided_imports,
 };
+pub use rewind::open_page_map;
 pub use tmp::{TMP, needs_tmp};
 pub use wasm_host::Abi;
 pub use wasm_host::interfaces::unimplemented::{is_stubbed, stub_imports};
@@ -52,4 +55,4 @@ pub use wasm_types::{
     ServiceEndpoints, ServiceNames, WasmMetrics, WorkerExit, WorkerSpec, default_store,
 };
 pub use worker::link::{CallAnswer, FromWorker, Link, ToWorker};
-pub use worker::{PreloadedEngines, Program, SpinProgram, open_page_map, prepare_mappings};
+pub use worker::{PreloadedEngines, Program, SpinProgram, prepare_mappings};

@@ -12,7 +12,7 @@ use crate::sys;
 /// Part of wasmtime's message for code of the other [`Abi`]. That error has no type of its own.
 const OTHER_ABI: &str = "concurrency support";
 
-/// A linker for each [`Abi`], in engines that allocate instances on demand.
+/// A linker for each [`Abi`], each in its engine.
 pub(crate) struct ComponentLinkers {
     synchronous: Linker<ComponentState>,
     asynchronous: Linker<ComponentState>,
@@ -21,7 +21,7 @@ pub(crate) struct ComponentLinkers {
 impl ComponentLinkers {
     /// Creates the engines, and their linkers with `new_linker`.
     pub(crate) fn new(compiler: Compiler, new_linker: fn(&Engine) -> Result<Linker<ComponentState>>) -> Result<Self> {
-        let linker = |abi| new_linker(&Engine::new(&config_for(EngineKind::Single, compiler, abi))?);
+        let linker = |abi| new_linker(&Engine::new(&config_for(EngineKind::Worker, compiler, abi))?);
         Ok(Self { synchronous: linker(Abi::Sync)?, asynchronous: linker(Abi::Async)? })
     }
 

@@ -12,7 +12,7 @@ mod code;
 mod command;
 mod concurrency;
 mod connection_limit;
-mod extra_engines;
+mod early_run;
 mod files;
 mod filter;
 mod guest;
@@ -25,6 +25,7 @@ mod normalize;
 mod preloaded_engines;
 mod probe;
 mod process;
+mod ready_body;
 mod request;
 mod request_queue;
 mod request_threads;
@@ -38,6 +39,7 @@ mod subscriptions;
 mod tasks;
 mod throttle;
 mod ticker;
+mod unread_body;
 mod websocket;
 mod worlds;
 
@@ -50,7 +52,6 @@ use wasm_types::{EntryPoint, WorkerExit, WorkerSpec, shortened};
 use wasmtime::component::ResourceTableError;
 
 pub use concurrency::prepare_mappings;
-pub use extra_engines::open_page_map;
 pub use listen::bind_listeners;
 pub use preloaded_engines::PreloadedEngines;
 pub(crate) use process::WorkerProcess;
@@ -104,7 +105,7 @@ pub fn run(
         process::disable_huge_pages();
     }
     let for_requests = spec.concurrency.map_or(0, |requests| u64::from(requests.get()) * DESCRIPTORS_PER_REQUEST);
-    let process = match WorkerProcess::start(&preloaded.unpooled.engines(), Sink::Own, MAX_DESCRIPTORS + for_requests) {
+    let process = match WorkerProcess::start(&preloaded.linkers.engines(), Sink::Own, MAX_DESCRIPTORS + for_requests) {
         Ok(process) => process,
         Err(exit) => return exit,
     };
@@ -152,20 +153,26 @@ fn run_program<'a>(
 /// The message of wasmtime when an instance has its maximum number of stacks. That error has no type of its own.
 const STACK_LIMIT: &str = "store limit of fibers has been reached";
 
-/// Formats a trap with the cause first, in case the message is cut.
-pub(crate) fn trap_message(error: &wasmtime::Error) -> String {
-    let cause = match error.downcast_ref::<ResourceTableError>() {
-        Some(ResourceTableError::Full) => format!(
+/// Explains an error that says only vaguely which limit the guest has reached.
+fn explain_limit(error: &wasmtime::Error) -> Option<String> {
+    match error.downcast_ref::<ResourceTableError>() {
+        Some(ResourceTableError::Full) => Some(format!(
             "the guest holds {} files, streams, sockets, pollables and requests, which is the limit: drop unused ones",
             wasm_host::MAX_RESOURCES
+        )),
+        None if error.root_cause().to_string() == STACK_LIMIT => Some(
+            "the guest has too many threads and blocked calls: start fewer, or raise a dense pod's memory limit".into(),
         ),
-        None if error.root_cause().to_string() == STACK_LIMIT => {
-            return "the guest has too many threads and blocked calls: start fewer, or raise a dense pod's memory limit".into();
-        }
-        Some(_) | None => error.root_cause().to_string(),
-    };
+        Some(_) | None => None,
+    }
+}
+
+/// Formats a trap with the cause first, in case the message is cut.
+pub(crate) fn trap_message(error: &wasmtime::Error) -> String {
+    let explanation = explain_limit(error);
+    let cause = explanation.clone().unwrap_or_else(|| error.root_cause().to_string());
     shortened(match error.downcast_ref::<wasmtime::WasmBacktrace>() {
         Some(backtrace) => format!("{cause}\n{backtrace}"),
-        None => format!("{error:?}"),
+        None => explanation.unwrap_or_else(|| format!("{error:?}")),
     })
 }

@@ -34,6 +34,8 @@ mod pem;
 #[cfg(feature = "node")]
 mod policy_metadata;
 mod quantities;
+#[cfg(feature = "node")]
+mod rewinding;
 mod schemas;
 mod selectors;
 mod spin_applications;
@@ -42,6 +44,8 @@ mod store_messages;
 mod stream_protocols;
 mod variations;
 
+#[cfg(feature = "node")]
+pub use rewinding::{Coverage, compare_rewinding};
 pub use variations::Variations;
 
 /// A fuzz target.
@@ -127,6 +131,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "docker-parameter", run: docker_requests::parameter },
     #[cfg(feature = "node")]
     Target { name: "policy-metadata", run: policy_metadata::manifest },
+    #[cfg(feature = "node")]
+    Target { name: "rewinding", run: rewinding::generated },
     Target { name: "copied-archive", run: layers::copied_archive },
     Target { name: "dockerfile", run: dockerfiles::plan },
     Target { name: "dockerignore", run: dockerfiles::patterns },

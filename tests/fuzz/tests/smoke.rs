@@ -5,6 +5,9 @@ use std::path::Path;
 
 use fuzz::{TARGETS, Target, Variations};
 
+/// A target that compiles each input gets this share of the variations. It has a seeded test of its own.
+const COMPILING_TARGET: (&str, usize) = ("rewinding", 50);
+
 #[test]
 fn every_target_passes_on_its_seeds_and_variations() {
     check_all_targets(500);
@@ -36,6 +39,7 @@ fn find_failure(target: &Target, variations: usize) -> Option<String> {
     files.sort();
     let seeds: Vec<Vec<u8>> = files.iter().map(|file| std::fs::read(file).unwrap()).collect();
     assert!(!seeds.is_empty(), "{} has no seed", target.name);
+    let variations = if target.name == COMPILING_TARGET.0 { variations / COMPILING_TARGET.1 } else { variations };
     let mut inputs = seeds.iter().cloned().chain(Variations::of(&seeds).take(variations));
     let failing = inputs.find(|input| std::panic::catch_unwind(|| (target.run)(input)).is_err())?;
     Some(format!("{}: {}", target.name, failing.escape_ascii()))

@@ -107,7 +107,7 @@ fn requests_that_never_end_do_not_block_others() {
 fn oversized_headers_are_refused_and_large_bodies_are_streamed() {
     let fixture = fixture();
     let address = fixture.serve("huge", "resources: {limits: {memory: 64Mi}}");
-    let many: String = (0..200).map(|number| format!("X-{number}: y\r\n")).collect();
+    let many: String = (0..600).map(|number| format!("X-{number}: y\r\n")).collect();
     let long = format!("X-Long: {}\r\n", "y".repeat(1 << 20));
     for headers in [many, long] {
         let response = send(&address, &format!("GET / HTTP/1.1\r\nHost: web\r\n{headers}\r\n"), std::iter::empty());

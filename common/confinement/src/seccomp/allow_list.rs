@@ -162,9 +162,6 @@ pub(super) const SOCKETS: &[&str] = &[
 /// Compares the low half of an argument, because the kernel reads only that of an `int`.
 pub(super) const INT: Compare = Compare::Masked(0xffff_ffff);
 
-/// `PAGEMAP_SCAN` of `linux/fs.h`, with which the engine finds the pages that an instance has written.
-const PAGEMAP_SCAN: u64 = 0xc060_6610;
-
 /// A system call, the number of an argument, and the values with which it is allowed.
 pub(super) type Conditional = (&'static str, u8, Compare, Vec<u64>);
 
@@ -180,7 +177,7 @@ fn conditional() -> Vec<Conditional> {
     vec![
         ("clone", 0, Compare::Masked(thread), vec![thread]),
         ("prctl", 0, INT, options.to_vec()),
-        ("ioctl", 1, INT, requests.into_iter().chain([PAGEMAP_SCAN]).collect()),
+        ("ioctl", 1, INT, requests.to_vec()),
         // Only limits of this process.
         ("prlimit64", 0, INT, vec![0]),
     ]

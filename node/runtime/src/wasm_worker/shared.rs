@@ -38,7 +38,7 @@ pub(crate) fn fork(
         groups: &[],
         bind_mounts: Vec::new(),
         namespaces: CloneFlags::CLONE_NEWNET,
-        needs_page_map: false,
+        needs_page_map: true,
         concurrency: None,
     };
     let (link, worker_link) = Link::pair()?;

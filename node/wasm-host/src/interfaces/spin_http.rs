@@ -11,7 +11,7 @@ use wasmtime::Store;
 use crate::ComponentState;
 use crate::body_buffer::BodyBuffer;
 use bindings::fermyon::spin::http_types as wit;
-pub use bindings::{HttpTrigger, HttpTriggerPre};
+pub use bindings::{HttpTrigger, HttpTriggerIndices};
 pub(super) use outbound::OUTBOUND;
 
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "generated from WIT")]

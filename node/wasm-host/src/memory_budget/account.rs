@@ -41,6 +41,10 @@ impl MemoryAccount {
         self.budget.ledger.lock().set_priority(self.id, priority);
     }
 
+    pub(super) fn rewind(&self, size: usize, resident: usize) {
+        self.budget.ledger.lock().rewind(self.id, size, resident);
+    }
+
     /// Whether the instance waits for memory.
     pub fn is_waiting(&self) -> bool {
         self.budget.ledger.lock().is_waiting(self.id)

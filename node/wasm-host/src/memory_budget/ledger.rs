@@ -276,6 +276,19 @@ impl Ledger {
         }
     }
 
+    /// Records that an idle instance has shrunk to `size`, and has released all but `resident` bytes of its memories.
+    pub(super) fn rewind(&mut self, id: AccountId, size: usize, resident: usize) {
+        let host_max = self.host_memory_max();
+        let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.phase == Phase::Idle) else { return };
+        let touched = entry.touched.min(resident + host_max);
+        self.touched -= entry.touched - touched;
+        *entry = Entry { size, touched, untouched_growth: 0, ..*entry };
+    }
+
+    fn host_memory_max(&self) -> usize {
+        if self.resident.is_some() { MEASURED_HOST_MEMORY_MAX } else { HOST_MEMORY_MAX }
+    }
+
     /// Gives an idle instance the priority of its next request.
     pub(super) fn set_priority(&mut self, id: AccountId, priority: Priority) {
         if let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.waiting_since.is_none()) {
@@ -410,9 +423,10 @@ impl Ledger {
     /// Ends a turn in which the thread had page faults for `faulted` bytes.
     pub(super) fn end_turn(&mut self, id: AccountId, faulted: usize) -> Result<(), MemoryError> {
         self.resident = self.resident.map(|resident| resident.saturating_add(faulted));
+        let host_max = self.host_memory_max();
         let Some(entry) = self.entries.get_mut(&id) else { return Ok(()) };
-        let host_max = if self.resident.is_some() { MEASURED_HOST_MEMORY_MAX } else { HOST_MEMORY_MAX };
-        let touched = entry.touched.saturating_add(faulted).min(entry.size.saturating_add(host_max));
+        // A rewound instance can keep pages beyond its size.
+        let touched = entry.touched.saturating_add(faulted).min(entry.size.saturating_add(host_max).max(entry.touched));
 
         self.touched += touched - entry.touched;
         self.turns -= std::mem::take(&mut entry.turn);

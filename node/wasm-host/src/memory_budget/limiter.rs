@@ -26,6 +26,8 @@ pub struct StoreLimiter {
     account: Option<Arc<MemoryAccount>>,
     /// Bytes of the store's memories and tables.
     size: usize,
+    /// The same when the instance was saved.
+    saved_size: usize,
     /// Maximum of `size`.
     limit: usize,
     refused: bool,
@@ -35,7 +37,28 @@ impl StoreLimiter {
     pub(crate) fn new(budget: &Arc<MemoryBudget>) -> Self {
         budget.instances.fetch_add(1, Ordering::Relaxed);
         budget.instances_created.fetch_add(1, Ordering::Relaxed);
-        Self { budget: Arc::clone(budget), account: None, size: 0, limit: usize::MAX, refused: false }
+        Self { budget: Arc::clone(budget), account: None, size: 0, saved_size: 0, limit: usize::MAX, refused: false }
+    }
+
+    /// Returns this limiter, and leaves an empty one in its place.
+    pub(crate) fn take(&mut self) -> Self {
+        self.budget.instances.fetch_add(1, Ordering::Relaxed);
+        let (budget, account, size) = (Arc::clone(&self.budget), self.account.take(), std::mem::take(&mut self.size));
+        Self { budget, account, size, ..*self }
+    }
+
+    /// Records the size to which the instance will be rewound.
+    pub fn save(&mut self) {
+        self.saved_size = self.size;
+    }
+
+    /// Forgets the growth of an instance that has been rewound, and has kept `resident` bytes of its memories.
+    pub fn restore(&mut self, resident: usize) {
+        match &self.account {
+            Some(account) => account.rewind(self.saved_size, resident),
+            None => self.budget.release(self.size - self.saved_size),
+        }
+        (self.size, self.refused) = (self.saved_size, false);
     }
 
     /// Limits this store to `bytes`, whatever the budget has left.

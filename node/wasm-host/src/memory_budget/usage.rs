@@ -14,6 +14,11 @@ static PAGE_SIZE: LazyLock<usize> = LazyLock::new(|| {
     size.and_then(|size| usize::try_from(size).ok()).unwrap_or(4096)
 });
 
+/// Returns the size of a page of this machine.
+pub fn page_size() -> usize {
+    *PAGE_SIZE
+}
+
 /// Returns the bytes of all page faults of this thread so far.
 ///
 /// A thread cannot use a new page without a fault, so the difference of two values is an upper bound of what it has added

@@ -46,6 +46,10 @@ const MAX_IDLE_PER_SERVER: usize = 64;
 /// Maximum number of open connections of a container. Idle ones can take only half of them.
 const MAX_CONNECTIONS: usize = 2 * MAX_SERVERS * MAX_IDLE_PER_SERVER;
 
+/// Maximum number of header fields of an HTTP/1 response, and size of those of an HTTP/2 response.
+const HEADERS_MAX: usize = 576;
+const HEADER_BYTES_MAX: u32 = 96 << 10;
+
 /// Maximum number of times that a request is sent.
 const MAX_ATTEMPTS: u32 = 3;
 
@@ -162,7 +166,10 @@ impl ServerPool {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(MAX_IDLE_PER_SERVER);
-        builder.http2_only(connector.is_h2c);
+        builder
+            .http1_max_headers(HEADERS_MAX)
+            .http2_max_header_list_size(HEADER_BYTES_MAX)
+            .http2_only(connector.is_h2c);
         builder.http2_initial_stream_window_size(STREAM_WINDOW).http2_initial_connection_window_size(CONNECTION_WINDOW);
         Self { target: connector.target.clone(), is_h2c: connector.is_h2c, client: builder.build(connector) }
     }

@@ -2,11 +2,11 @@
 
 use wasm_host::Abi;
 use wasm_host::interfaces::{can_link, messaging};
-use wasm_types::BinaryFormat;
-use wasmtime::{Engine, Result};
+use wasm_types::{BinaryFormat, EntryPoint};
+use wasmtime::{Engine, Result, bail};
 
 use crate::inspect::Artifact;
-use crate::release_candidates;
+use crate::{release_candidates, rewind};
 
 /// Compiles an artifact, if possible for [`Abi::Sync`], which is faster at run time.
 pub(super) fn precompile(
@@ -21,6 +21,9 @@ pub(super) fn precompile(
 
     let bytes = &super::imports::prepare(bytes)?;
     let bytes = &release_candidates::rename(bytes, artifact)?;
+    let async_engine = new_engine(Abi::Async)?;
+    let instrumented = prepare_rewinding(bytes, artifact, &async_engine)?;
+    let bytes = instrumented.as_deref().unwrap_or(bytes);
 
     // The host's side of an interface can be asynchronous even if the component uses no asynchronous feature.
     let has_async_host = artifact.is_experimental()
@@ -31,7 +34,17 @@ pub(super) fn precompile(
     if !has_async_host && let Ok(code) = sync_engine.precompile_component(bytes) {
         return Ok(code);
     }
-    new_engine(Abi::Async)?.precompile_component(bytes)
+    async_engine.precompile_component(bytes)
+}
+
+/// Returns an HTTP component with the functions for rewinding, unless it has state that they cannot restore.
+fn prepare_rewinding(bytes: &[u8], artifact: &Artifact, engine: &Engine) -> Result<Option<Vec<u8>>> {
+    // A worker trusts these functions to update the sizes of the memories.
+    if let Some(name) = artifact.exports.iter().find(|name| name.starts_with(rewind::EXPORT_PREFIX)) {
+        bail!("the name of the export {name} is reserved: rename it");
+    }
+    let is_server = artifact.entry == EntryPoint::Http;
+    Ok(is_server.then(|| rewind::instrument(bytes, engine.get_wasm_features()).ok()).flatten())
 }
 
 #[cfg(test)]
@@ -100,6 +113,12 @@ mod tests {
             exporting("spin:redis/inbound-redis@3.0.0"),
         ];
         check(Abi::Async, &components);
+    }
+
+    #[test]
+    fn a_component_cannot_bring_its_own_functions_for_rewinding() {
+        let error = compile(&exporting("bireme-rewind-restore0")).unwrap_err();
+        assert!(error.to_string().contains("is reserved"), "{error}");
     }
 
     #[test]

@@ -4,21 +4,16 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 
 use wasm_encoder::reencode::{ReencodeComponent, RoundtripReencoder};
-use wasm_encoder::{
-    Component, ComponentImportSection, ComponentTypeRef, ComponentTypeSection, InstanceType, RawSection,
-};
+use wasm_encoder::{Component, ComponentImportSection, RawSection};
 use wasm_host::interfaces::selects_backend;
-use wasmparser::{CanonicalFunction, ComponentImport, Parser, Payload};
+use wasmparser::{ComponentImport, Parser, Payload};
 use wasmtime::{Result, bail};
 
-use crate::engine::THREADS_IMPORT;
-use crate::inspect::{TypeIndex, byte_range};
+use crate::inspect::byte_range;
 
 /// Gives named imports the names of their interfaces, so that they get the same grants and limits as other imports.
-/// Adds [`THREADS_IMPORT`] if the component can start threads.
 pub(super) fn prepare(bytes: &[u8]) -> Result<Cow<'_, [u8]>> {
-    let (mut sections, mut types, mut starts_threads) = (Vec::new(), TypeIndex::default(), false);
-    let mut imports = Vec::new();
+    let (mut sections, mut imports) = (Vec::new(), Vec::new());
     let mut depth = 0_usize;
     for payload in Parser::new(0).parse_all(bytes) {
         let payload = payload?;
@@ -26,22 +21,16 @@ pub(super) fn prepare(bytes: &[u8]) -> Result<Cow<'_, [u8]>> {
         match &payload {
             Payload::ModuleSection { .. } | Payload::ComponentSection { .. } => depth += 1,
             Payload::End(_) => depth = depth.saturating_sub(1),
-            Payload::ComponentCanonicalSection(section) => {
-                for function in section.clone() {
-                    starts_threads |= matches!(function?, CanonicalFunction::ThreadNewIndirect { .. });
-                }
-            }
             Payload::ComponentImportSection(section) if is_outermost => {
                 imports.extend(section.clone().into_iter().collect::<wasmparser::Result<Vec<_>>>()?);
             }
             _ => {}
         }
         if is_outermost {
-            types.add(&payload)?;
             sections.push(payload);
         }
     }
-    if !starts_threads && imports.iter().all(|import| interface_to_link(import).is_none()) {
+    if imports.iter().all(|import| interface_to_link(import).is_none()) {
         return Ok(bytes.into());
     }
 
@@ -57,11 +46,6 @@ pub(super) fn prepare(bytes: &[u8]) -> Result<Cow<'_, [u8]>> {
         } else if let Some((id, range)) = payload.as_section() {
             component.section(&RawSection { id, data: &bytes[byte_range(range)] });
         }
-    }
-    if starts_threads {
-        component.section(ComponentTypeSection::new().instance(&InstanceType::new()));
-        component
-            .section(ComponentImportSection::new().import(THREADS_IMPORT, ComponentTypeRef::Instance(types.next())));
     }
     Ok(component.finish().into())
 }

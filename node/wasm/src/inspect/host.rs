@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn each_row_links_the_interfaces_that_it_names_and_no_two_collide() {
-        let engine = wasmtime::Engine::new(&config(EngineKind::Single, Abi::Async)).unwrap();
+        let engine = wasmtime::Engine::new(&config(EngineKind::Worker, Abi::Async)).unwrap();
         let mut linker = component_linker(&engine).unwrap();
         interfaces::add_to_linker(&mut linker, &interfaces::names()).unwrap();
 
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn known_interfaces_are_exactly_the_linked_ones() {
-        let engine = wasmtime::Engine::new(&config(EngineKind::Single, Abi::Async)).unwrap();
+        let engine = wasmtime::Engine::new(&config(EngineKind::Worker, Abi::Async)).unwrap();
         let linker = component_linker(&engine).unwrap();
         // Defining a name that is already linked fails.
         let linked = |name: &str| linker.clone().root().func_wrap(name, |_, (): ()| Ok(())).is_err();

@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     fn known_functions_are_exactly_the_linked_ones() {
-        let engine = Engine::new(&config(EngineKind::Single, Abi::Sync)).unwrap();
+        let engine = Engine::new(&config(EngineKind::Worker, Abi::Sync)).unwrap();
         let mut linker = Linker::<WasiP1Ctx>::new(&engine);
         wasmtime_wasi::p0::add_to_linker_async(&mut linker, |context| context).unwrap();
         wasmtime_wasi::p1::add_to_linker_async(&mut linker, |context| context).unwrap();

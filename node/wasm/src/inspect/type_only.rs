@@ -14,11 +14,6 @@ impl TypeIndex {
         self.0.get(index as usize).is_some_and(|is_type_only| *is_type_only)
     }
 
-    /// Returns the index that the next type gets.
-    pub(crate) fn next(&self) -> u32 {
-        u32::try_from(self.0.len()).unwrap_or(u32::MAX)
-    }
-
     /// Adds the types that a section of the component introduces.
     pub(crate) fn add(&mut self, payload: &Payload<'_>) -> wasmparser::Result<()> {
         match payload {

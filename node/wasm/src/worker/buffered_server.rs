@@ -4,20 +4,20 @@ use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use wasm_host::body_buffer::{BodyBuffer, BodyError, sanitize_headers};
-use wasm_host::interfaces::spin_http::{self, HttpTrigger, HttpTriggerPre, INBOUND_HTTP};
+use wasm_host::interfaces::spin_http::{self, HttpTrigger, HttpTriggerIndices, INBOUND_HTTP};
 use wasm_host::{ComponentState, wagi};
-use wasmtime::component::InstancePre;
-use wasmtime::{Engine, Store, ensure};
+use wasmtime::component::{Instance, InstancePre};
+use wasmtime::{Store, ensure};
 use wasmtime_wasi::I32Exit;
-use wasmtime_wasi::p2::bindings::{Command, CommandPre};
+use wasmtime_wasi::p2::bindings::{Command, CommandIndices};
 
 use super::request::{RequestBody, ResponseBody, error_response, out_of_memory};
 use super::spin_app::set_catch_all_route;
 
-/// A linked component.
-pub(super) enum BufferedServerPre {
-    Spin1(HttpTriggerPre<ComponentState>),
-    Wagi(CommandPre<ComponentState>),
+/// The handler that a linked component exports.
+pub(super) enum BufferedExports {
+    Spin1(HttpTriggerIndices),
+    Wagi(CommandIndices),
 }
 
 /// An instance. It handles only one request: a command runs once, and a module for Spin 1 does not free its response.
@@ -26,7 +26,7 @@ pub(super) enum BufferedServer {
     Wagi(Command),
 }
 
-impl BufferedServerPre {
+impl BufferedExports {
     /// Returns `None` for a component that exports `wasi:http`.
     pub(super) fn find(linked: &InstancePre<ComponentState>) -> wasmtime::Result<Option<Self>> {
         let component = linked.component().component_type();
@@ -35,23 +35,20 @@ impl BufferedServerPre {
         Ok(if exports("wasi:http/") {
             None
         } else if exports(INBOUND_HTTP) {
-            Some(Self::Spin1(HttpTriggerPre::new(linked.clone())?))
+            Some(Self::Spin1(HttpTriggerIndices::new(linked)?))
         } else {
-            CommandPre::new(linked.clone()).ok().map(Self::Wagi)
+            CommandIndices::new(linked).ok().map(Self::Wagi)
         })
     }
 
-    pub(super) fn engine(&self) -> &Engine {
-        match self {
-            Self::Spin1(component) => component.engine(),
-            Self::Wagi(command) => command.engine(),
-        }
-    }
-
-    pub(super) async fn instantiate(&self, store: &mut Store<ComponentState>) -> wasmtime::Result<BufferedServer> {
+    pub(super) fn load(
+        &self,
+        store: &mut Store<ComponentState>,
+        instance: &Instance,
+    ) -> wasmtime::Result<BufferedServer> {
         Ok(match self {
-            Self::Spin1(component) => BufferedServer::Spin1(component.instantiate_async(store).await?),
-            Self::Wagi(command) => BufferedServer::Wagi(command.instantiate_async(store).await?),
+            Self::Spin1(component) => BufferedServer::Spin1(component.load(store, instance)?),
+            Self::Wagi(command) => BufferedServer::Wagi(command.load(store, instance)?),
         })
     }
 }

@@ -34,6 +34,7 @@ use super::tasks::GuestTasks;
 use super::ticker::GuestScheduler;
 use super::trap_message;
 use crate::engine::MAX_CALLS;
+use crate::rewind;
 use crate::sys;
 use exported_function::ExportedFunction;
 
@@ -315,6 +316,7 @@ fn component_function(
     let mut functions = Vec::new();
     for (export, item) in ty.exports(engine) {
         match item.ty {
+            ComponentItem::ComponentFunc(_) if export.starts_with(rewind::EXPORT_PREFIX) => {}
             ComponentItem::ComponentFunc(_) => functions.push(ExportedFunction::of_world(export)),
             ComponentItem::ComponentInstance(interface) => {
                 let members = interface.exports(engine);

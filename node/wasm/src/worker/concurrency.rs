@@ -42,7 +42,7 @@ const MAX_MAP_COUNT: &str = "/proc/sys/vm/max_map_count";
 const DEFAULT_MAPPINGS: usize = 65_530;
 const RAISED_MAPPINGS: usize = 1 << 20;
 
-/// Memory mappings of a worker beside those of instances that run without a pool.
+/// Memory mappings of a worker beside those of running requests.
 const RESERVED_MAPPINGS: usize = 3_000;
 
 /// The kernel's limit of memory mappings for each process.

@@ -11,7 +11,7 @@ use http::uri::PathAndQuery;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle};
 use wasm_host::memory_budget::{MemoryAccount, MemoryError, Priority};
 use wasm_host::metrics::{Counters, RequestOutcome};
 use wasm_host::outgoing::TraceContext;
@@ -19,6 +19,7 @@ use wasm_host::output::Output;
 use wasmtime_wasi_http::p2::bindings::http::types::ErrorCode;
 use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 
+use super::early_run::{EarlyRun, NoResponse};
 use super::host_header::ensure_host;
 use super::instance_pool::{Checkout, ConnectionId, Instance, InstancePool, MEMORY_REFUSED};
 use super::normalize::join_cookies;
@@ -73,7 +74,7 @@ type ClientResponse = (RequestOutcome, Response<ResponseBody>);
 
 /// End of a guest's run for one request. Its response is sent through a channel before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum GuestOutcome {
+pub(super) enum GuestOutcome {
     /// It returned.
     Returned,
     /// It trapped or could not be instantiated, which was logged to standard error.
@@ -171,7 +172,7 @@ impl RequestHandler {
 
         let checkout = self.instances.check_out(connection, self.queue.running(), priority);
         let account = Arc::clone(&checkout.account);
-        let (sender, guest_response) = oneshot::channel();
+        let (sender, mut guest_response) = oneshot::channel();
         let response_state = Arc::new(ResponseState::default());
         let guest_request = GuestRequest {
             connection,
@@ -182,34 +183,51 @@ impl RequestHandler {
         };
         // Boxed, because each of the wrappers below would copy this large future.
         let running = Box::pin(Arc::clone(&self).run_guest(guest_request, sender, permit, Arc::clone(&deadline)));
-        let task = self.executor.spawn(&self.tasks, self.instances.is_resident(), start, running);
+        let mut guest = self.executor.prepare(self.instances.is_resident(), start, running);
 
-        let mut wait =
-            ResponseWait { task: Some(task), handler: &self, description: &description, response: &response_state };
-        let received = tokio::select! {
-            biased;
-            received = guest_response => received,
-            () = deadline.expired() => {
-                wait.task.take().iter().for_each(JoinHandle::abort);
-                return self.timed_out(&description, &account);
-            }
+        let start_response = |response: Response<ResponseBody>| {
+            deadline.record_progress();
+            response_state.start(&description.method, response.map(|body| deadline.watch(body)))
         };
+        // A task, timers and wake-ups cost more than a short request. A nested one is part of its caller's turn.
+        let mut early = EarlyRun::default();
+        if priority != Priority::Nested {
+            // A filter can return a body of the proxy, which must stay unread.
+            early.run(&mut guest, &mut guest_response, &description.method, !self.is_filter, start_response);
+        }
+        let task = early.outcome.is_none().then(|| guest.spawn(&self.tasks, &self.executor));
+
+        let mut wait = ResponseWait { task, handler: &self, description: &description, response: &response_state };
+        let received = match early.response {
+            Some(response) => response.map(|response| response.map(|body| body.boxed_unsync())),
+            None => tokio::select! {
+                biased;
+                received = guest_response => NoResponse::check(received.ok()).map(start_response),
+                () = deadline.expired() => {
+                    wait.task.take().iter().for_each(JoinHandle::abort);
+                    return self.timed_out(&description, &account);
+                }
+            },
+        };
+        // The guest may still be writing the body.
         let task = wait.task.take();
 
         match received {
-            Ok(Ok(response)) => {
-                // The guest may still be writing the body.
-                drop(task);
-                deadline.record_progress();
-                let response = response.map(|body| deadline.watch(body));
-                (RequestOutcome::Answered, response_state.start(&description.method, response))
-            }
-            Ok(Err(code)) => {
+            Ok(response) => (RequestOutcome::Answered, response),
+            Err(NoResponse::Error(error)) => {
                 task.iter().filter(|_| !self.finishes_requests).for_each(JoinHandle::abort);
-                self.output.write_message(&format!("{description}: the guest responded with {code:?}"));
-                guest_failed()
+                if early.outcome.is_none_or(|outcome| outcome == GuestOutcome::Returned) {
+                    self.output.write_message(&format!("{description}: {error}"));
+                }
+                if early.outcome == Some(GuestOutcome::Evicted) { evicted() } else { guest_failed() }
             }
-            Err(_) => self.missing_response(task, &description, &account).await,
+            Err(NoResponse::Ended) => {
+                let outcome = match task {
+                    Some(task) => task.await,
+                    None => Ok(early.outcome),
+                };
+                self.missing_response(outcome, &description, &account)
+            }
         }
     }
 
@@ -249,7 +267,7 @@ impl RequestHandler {
                 self.output.write_message(&format!("{description}: {MEMORY_REFUSED}"));
             }
             if outcome == GuestOutcome::Returned {
-                self.instances.release(instance);
+                self.instances.release(instance).await;
             } else if instance.has_unfinished_body() {
                 response_state.abort();
             }
@@ -264,7 +282,8 @@ impl RequestHandler {
             Ok(Ok(())) => GuestOutcome::Returned,
             Ok(Err(error)) => {
                 self.counters().record_error(&error);
-                self.output.write_message(&format!("{description}: {error:?}"));
+                let explanation = super::explain_limit(&error).map_or_default(|text| text + ": ");
+                self.output.write_message(&format!("{description}: {explanation}{error:?}"));
                 GuestOutcome::Failed
             }
             Err(error @ MemoryError::Exceeded) => {
@@ -298,16 +317,15 @@ impl RequestHandler {
     }
 
     /// The guest ended without a response: it trapped, returned too early, or was stopped.
-    async fn missing_response(
+    fn missing_response(
         &self,
-        task: Option<JoinHandle<Option<GuestOutcome>>>,
+        outcome: Result<Option<GuestOutcome>, JoinError>,
         description: &RequestLine,
         account: &MemoryAccount,
     ) -> ClientResponse {
-        let Some(task) = task else { return self.timed_out(description, account) };
-        match task.await {
+        match outcome {
             Ok(Some(GuestOutcome::Late)) => return self.timed_out(description, account),
-            Ok(Some(GuestOutcome::Evicted)) => return (RequestOutcome::Refused, out_of_memory()),
+            Ok(Some(GuestOutcome::Evicted)) => return evicted(),
             Ok(Some(GuestOutcome::Failed | GuestOutcome::Abandoned) | None) => {}
             Ok(Some(GuestOutcome::Returned)) => {
                 self.output.write_message(&format!("{description}: the guest ended without a response"));
@@ -351,6 +369,11 @@ impl RequestHandler {
         self.output.write_message(&format!("{description}: no response within {limit:?}; the instance was stopped"));
         (RequestOutcome::Late, error_response(StatusCode::GATEWAY_TIMEOUT, "the guest did not respond in time"))
     }
+}
+
+/// Response for a guest that was stopped because other requests need its memory.
+fn evicted() -> ClientResponse {
+    (RequestOutcome::Refused, out_of_memory())
 }
 
 /// Response for a failed guest.

@@ -11,13 +11,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout_at};
 use wasm_host::memory_budget::Priority;
 
-use crate::engine::POOLED_REQUESTS;
+use crate::engine::ACTIVE_REQUESTS;
 
 /// Probes that run beside the other requests. Further ones wait like those.
 const MAX_PROBES: u32 = 8;
 
-/// Minimum number of requests that start at a time.
-const MIN_STARTING: usize = 4;
+/// Maximum number of requests that start at a time.
+const MAX_STARTING: usize = 32;
 
 /// A request counts as starting for this many pauses. Each also waits for all tasks that are ready, so a busy server
 /// gives its requests longer.
@@ -44,7 +44,6 @@ pub(super) struct StartGate {
     starting: Arc<Semaphore>,
     /// Permits for starting and computing requests together.
     active: Arc<Semaphore>,
-    limit: usize,
 }
 
 /// Permit to run a request, until it is dropped.
@@ -109,17 +108,15 @@ impl RequestQueue {
 }
 
 impl StartGate {
-    /// Creates a gate for as many requests as the fastest pool of their component holds.
-    pub(super) fn new(fast_slots: usize) -> Self {
-        let limit = fast_slots.max(MIN_STARTING);
-        let active = Arc::new(Semaphore::new(POOLED_REQUESTS as usize));
-        Self { starting: Arc::new(Semaphore::new(limit)), active, limit }
+    pub(super) fn new() -> Self {
+        let [starting, active] = [MAX_STARTING, ACTIVE_REQUESTS as usize].map(|count| Arc::new(Semaphore::new(count)));
+        Self { starting, active }
     }
 
     async fn acquire(&self, deadline: Instant) -> Option<StartPermit> {
         let active = acquire_until(&self.active, 1, deadline).await?;
         let starting = acquire_until(&self.starting, 1, deadline).await?;
-        let is_scarce = self.starting.available_permits() < self.limit / 2;
+        let is_scarce = self.starting.available_permits() < MAX_STARTING / 2;
         Some(StartPermit { starting, _active: active, is_scarce })
     }
 }

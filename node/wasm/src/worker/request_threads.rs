@@ -10,9 +10,11 @@ use std::num::NonZeroUsize;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::{Context, Poll, Wake};
 use std::thread;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -31,7 +33,7 @@ const MAX_THREADS: usize = 8;
 /// Stack size of a thread: the usual one of the main thread. It reserves only address space.
 const STACK_SIZE: usize = 8 << 20;
 
-/// Average CPU time of a request from which its component counts as slow, if it has a resident pool.
+/// Average CPU time of a request from which its component counts as slow, if its pages stay resident.
 const SLOW_IF_RESIDENT: Duration = Duration::from_micros(150);
 
 /// The same otherwise. Each instance then causes page faults, which interrupt the CPUs of all other threads.
@@ -52,26 +54,26 @@ impl RequestExecutor {
         Self { threads: Arc::clone(threads), average_cpu_time: Arc::default() }
     }
 
-    /// Spawns the guest of a request, whose instance may come from a resident pool. Its task returns `None` if the
-    /// container ends first.
-    pub(super) fn spawn<F>(
+    /// Chooses the thread for the guest of a request. `is_resident` says whether it will cause few page faults.
+    pub(super) fn prepare<F: Future + Send + 'static>(
         &self,
-        tasks: &GuestTasks,
         is_resident: bool,
         start: Option<StartPermit>,
         guest: F,
-    ) -> JoinHandle<Option<F::Output>>
+    ) -> PreparedGuest<F::Output>
     where
-        F: Future<Output: Send + 'static> + Send + 'static,
+        F::Output: Send,
     {
         let threshold = if is_resident { SLOW_IF_RESIDENT } else { SLOW_OTHERWISE };
         let is_slow = self.average_cpu_time.load(Ordering::Relaxed) >= to_nanos(threshold);
         let thread = self.threads.choose(is_slow);
-        let runtime = thread.runtime.clone();
+        let other_runtime = (!Arc::ptr_eq(&thread, &self.threads.main)).then(|| thread.runtime.clone());
 
         let mut timer = RequestTimer { average_cpu_time: Arc::clone(&self.average_cpu_time), cpu_time: Duration::ZERO };
+        let signals = Arc::new(TurnSignals::default());
+        let shared = Arc::clone(&signals);
         let running = async move {
-            let is_computing = AtomicBool::new(false);
+            let is_computing = &shared.is_preempted;
             let guest = pin!(guest);
             let timed = thread.scheduler.run_timed(guest, |turn, is_preempted| {
                 timer.add_turn(turn);
@@ -87,7 +89,53 @@ impl RequestExecutor {
                 never = release => match never {},
             }
         };
-        tasks.spawn_on(running, &runtime)
+        PreparedGuest { running: Box::pin(running), signals, other_runtime }
+    }
+}
+
+/// The guest of a request, before it has a task of its own.
+pub(super) struct PreparedGuest<T> {
+    running: BoxFuture<'static, T>,
+    signals: Arc<TurnSignals>,
+    /// `None` for the main thread.
+    other_runtime: Option<Handle>,
+}
+
+/// The reasons why a guest's last turn has ended, and its waker while it has no task.
+#[derive(Default)]
+struct TurnSignals {
+    is_preempted: AtomicBool,
+    is_woken: AtomicBool,
+}
+
+impl Wake for TurnSignals {
+    fn wake(self: Arc<Self>) {
+        self.is_woken.store(true, Ordering::Relaxed);
+    }
+}
+
+impl<T: Send + 'static> PreparedGuest<T> {
+    /// Gives the guest a turn, unless it belongs to another thread. It must be called on the main thread, and not during
+    /// another guest's turn.
+    pub(super) fn run_now(&mut self) -> Option<T> {
+        if self.other_runtime.is_some() {
+            return None;
+        }
+        self.signals.is_woken.store(false, Ordering::Relaxed);
+        match self.running.as_mut().poll(&mut Context::from_waker(&Arc::clone(&self.signals).into())) {
+            Poll::Ready(output) => Some(output),
+            Poll::Pending => None,
+        }
+    }
+
+    /// Whether the guest could go on at once, and has not used up its time.
+    pub(super) fn is_ready(&self) -> bool {
+        self.signals.is_woken.load(Ordering::Relaxed) && !self.signals.is_preempted.load(Ordering::Relaxed)
+    }
+
+    /// Continues the guest in a task, which returns `None` if the container ends first.
+    pub(super) fn spawn(self, tasks: &GuestTasks, executor: &RequestExecutor) -> JoinHandle<Option<T>> {
+        tasks.spawn_on(self.running, self.other_runtime.as_ref().unwrap_or(&executor.threads.main.runtime))
     }
 }
 

@@ -14,15 +14,16 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
-use wasm_host::StoreFactory;
 use wasm_host::memory_budget::Priority;
 use wasm_host::output::Output;
+use wasm_host::{ComponentState, StoreFactory};
 use wasm_types::{WorkerExit, WorkerSpec};
+use wasmtime::component::InstancePre;
 
 use super::call::ExportCalls;
-use super::code::{CompiledCode, LinkedProgram, LinkedServer, start_error};
+use super::code::{CompiledCode, LinkedProgram, start_error};
 use super::command::report_unused_command;
 use super::concurrency::{InstanceRoom, ServerLimits, memories};
 use super::connection_limit::{ConnectionLimit, ConnectionPermit};
@@ -40,9 +41,9 @@ use super::request_timeout::RequestTimeout;
 use super::subscriptions::{self, MessageSettings, Subscriber};
 use super::tasks::GuestTasks;
 use super::throttle::Throttle;
+use super::unread_body::Discards;
 use super::websocket::WebSocketRefusal;
-use super::worlds::ServerPre;
-use crate::engine::POOLED_REQUESTS;
+use crate::engine::ACTIVE_REQUESTS;
 
 /// Memory of a connection in the kernel, without its buffers.
 const SOCKET_BYTES: usize = 6 << 10;
@@ -50,11 +51,12 @@ const SOCKET_BYTES: usize = 6 << 10;
 /// Concurrent streams of an HTTP/2 connection.
 const MAX_STREAMS: u32 = 128;
 
+/// Maximum size of a request's head, and number of its fields: the limits of the Ingress, and room for what it adds.
+const HEAD_MAX: u32 = 96 << 10;
+const HEADERS_MAX: usize = 576;
+
 /// Longest wait for a request's head, so that silent clients do not hold their connections.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Idle instances of one guest in a shared worker.
-const SHARED_WORKER_IDLE_MAX: usize = 4;
 
 /// Pause before accepting again if the process or the system has no file descriptors left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -187,9 +189,10 @@ pub(super) async fn serve_until_stopped(
     let (close, closing) = watch::channel(());
     let (stop, stopping) = watch::channel(());
     let connection_limit = ConnectionLimit::new(handler.max_connections());
-    let mut accepting = JoinSet::new();
+    let (mut accepting, discards) = (JoinSet::new(), Discards::new());
     for listener in listeners {
-        let shutdown = Shutdown { lame_duck: Arc::clone(&lame_duck), closing: closing.clone() };
+        let shutdown =
+            Shutdown { lame_duck: Arc::clone(&lame_duck), closing: closing.clone(), discards: discards.clone() };
         accepting.spawn(accept(listener, Arc::clone(&connection_limit), Arc::clone(&handler), shutdown));
     }
     for subscriber in subscribers {
@@ -217,23 +220,14 @@ fn prepare(
     shared: Option<&SharedResources>,
 ) -> Result<(RequestHandler, Option<Subscriber>), WorkerExit> {
     let stores = Arc::new(store_factory(spec, &output, shared)?);
-    let linked = match shared {
-        None => code.server(preloaded, &export_calls.scheduler, spec.memory_limit)?,
-        // The pool is too small for many guests.
-        Some(_) => code.unpooled_server(preloaded)?,
-    };
-    let memories = memories(linked.component.component());
+    let linked = code.component(preloaded)?;
+    let memories = memories(linked.component());
     let limits =
         ServerLimits::new(spec, InstanceRoom { memories, instances_per_request: 1, is_shared: shared.is_some() })?;
-    report_unused_command(&linked.component, "an HTTP handler", &output);
+    report_unused_command(&linked, "an HTTP handler", &output);
 
-    // Messages get up to half of the pool.
-    let capacity = linked.pool_capacity.unwrap_or(POOLED_REQUESTS as usize);
-    let mut messages = MessageSettings::new(spec, &output, &export_calls.scheduler, &export_calls.tasks, shared);
-    messages.concurrency = messages.concurrency.min(capacity.div_ceil(2));
-    let for_messages = messages.concurrency;
-    let subscriber = subscriptions::subscriber(&linked.component, &stores, messages)?;
-    let for_requests = if subscriber.is_some() { capacity - for_messages } else { capacity };
+    let messages = MessageSettings::new(spec, &output, &export_calls.scheduler, &export_calls.tasks, shared);
+    let subscriber = subscriptions::subscriber(&linked, &stores, messages)?;
 
     let shared_permits = shared.map(|shared| (Arc::clone(&shared.requests), memories));
     let queue = RequestQueue::new(limits.running, limits.admitted, shared_permits);
@@ -244,11 +238,11 @@ fn prepare(
         output,
         export_calls: &export_calls,
         threads: RequestThreads::new(other_threads, &export_calls.scheduler, &stores.budget),
-        pool_slots: Arc::new(Semaphore::new(for_requests)),
+        is_shared: shared.is_some(),
         max_connections: limits.connections,
     };
     let handler = factory.handler(linked.clone(), Arc::clone(&stores), queue)?;
-    export_calls.serve(LinkedProgram::Component(linked.component), stores);
+    export_calls.serve(LinkedProgram::Component(linked), stores);
     Ok((handler, subscriber))
 }
 
@@ -259,30 +253,25 @@ pub(super) struct HandlerFactory<'a> {
     pub(super) output: Output,
     pub(super) export_calls: &'a ExportCalls,
     pub(super) threads: Arc<RequestThreads>,
-    /// Slots of the engine's pool that requests may use.
-    pub(super) pool_slots: Arc<Semaphore>,
+    /// Whether other containers use the same process.
+    pub(super) is_shared: bool,
     pub(super) max_connections: usize,
 }
 
 impl HandlerFactory<'_> {
     pub(super) fn handler(
         &self,
-        linked: LinkedServer,
+        linked: InstancePre<ComponentState>,
         stores: Arc<StoreFactory>,
         queue: RequestQueue,
     ) -> Result<RequestHandler, WorkerExit> {
-        let Self { spec, port, output, export_calls, threads, pool_slots, max_connections } = self;
-        let is_filter = is_filter(&linked.component);
-        let component = ServerPre::new(linked.component).map_err(start_error("find wasi:http/incoming-handler"))?;
-
-        let limits = InstanceLimits {
-            pool_slots: linked.pool_capacity.map(|_| Arc::clone(pool_slots)),
-            total: queue.limit().max(POOLED_REQUESTS as usize),
-            idle: if linked.extra_engines.is_some() { POOLED_REQUESTS as usize } else { SHARED_WORKER_IDLE_MAX },
-        };
-        let instances = InstancePool::new(component, linked.extra_engines, stores, spec.reuse, limits);
+        let Self { spec, port, output, export_calls, threads, is_shared, max_connections } = self;
+        let is_filter = is_filter(&linked);
+        let limits = InstanceLimits { total: queue.limit().max(ACTIVE_REQUESTS as usize), is_shared: *is_shared };
+        let instances = InstancePool::new(linked, stores, spec.reuse, limits)
+            .map_err(start_error("find wasi:http/incoming-handler"))?;
         Ok(RequestHandler {
-            gate: StartGate::new(instances.fast_slots()),
+            gate: StartGate::new(),
             instances,
             queue,
             max_connections: *max_connections,
@@ -299,12 +288,13 @@ impl HandlerFactory<'_> {
     }
 }
 
-/// The two phases in which the connections of a server end.
+/// The state with which the connections of a server end.
 #[derive(Clone)]
 struct Shutdown {
     lame_duck: Arc<LameDuck>,
     /// Changes when all connections have to close.
     closing: watch::Receiver<()>,
+    discards: Discards,
 }
 
 /// Accepts connections, and serves those that get a permit.
@@ -341,7 +331,7 @@ async fn serve_connection<S: HttpServer>(
     client: SocketAddr,
     permit: ConnectionPermit,
     handler: Arc<S>,
-    Shutdown { lame_duck, mut closing }: Shutdown,
+    Shutdown { lame_duck, mut closing, discards }: Shutdown,
 ) {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "client disconnected before TCP_NODELAY was set");
@@ -350,7 +340,8 @@ async fn serve_connection<S: HttpServer>(
     let Some(stream) = handler.serve_other_protocol(stream, &permit, &lame_duck, &mut closing).await else { return };
     let mut builder = auto::Builder::new(handler.tasks().clone());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
-    builder.http2().timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS);
+    builder.http1().max_buf_size(HEAD_MAX as usize).max_headers(HEADERS_MAX);
+    builder.http2().timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS).max_header_list_size(HEAD_MAX);
     let _socket = handler.stores().budget.charge(SOCKET_BYTES);
     let state = Arc::new(handler.open_connection(client));
     let service = service_fn(|mut request: Request<hyper::body::Incoming>| {
@@ -363,7 +354,7 @@ async fn serve_connection<S: HttpServer>(
             request.extensions_mut().insert(Priority::Probe);
         }
         let span = handler.stores().tracer().start_server_span(&mut request);
-        let request = request.map(|body| body.map_err(wasmtime_wasi_http::Error::from).boxed_unsync());
+        let request = discards.watch(request).map(|body| body.map_err(wasmtime_wasi_http::Error::from).boxed_unsync());
         let (handler, state, lame_duck) = (Arc::clone(&handler), Arc::clone(&state), Arc::clone(&lame_duck));
         async move {
             let mut response = handler.response(state, request).await;

@@ -64,7 +64,7 @@ const IDLE_BEFORE_RELEASE: Duration = Duration::from_secs(1);
 /// The process cannot be set up.
 pub fn run(preloaded: &'static PreloadedEngines, link: Link, stdio: StdioChannel) -> Result<(), WorkerExit> {
     disable_huge_pages();
-    let process = WorkerProcess::start(&preloaded.unpooled.engines(), Sink::Shared(stdio), MAX_DESCRIPTORS)?;
+    let process = WorkerProcess::start(&preloaded.linkers.engines(), Sink::Shared(stdio), MAX_DESCRIPTORS)?;
     process.runtime.block_on(async {
         let link =
             sys::register_link(Arc::new(link)).map_err(|error| WorkerExit::not_started("wait for the shim", error))?;

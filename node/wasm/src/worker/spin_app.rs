@@ -14,8 +14,9 @@ use std::sync::Arc;
 
 use spin::{Application, OutboundHosts};
 use tokio::sync::{Semaphore, watch};
-use wasm_host::{ComponentGrants, StoreFactory};
+use wasm_host::{ComponentGrants, ComponentState, StoreFactory};
 use wasm_types::{WorkerExit, WorkerSpec};
+use wasmtime::component::InstancePre;
 
 use requests::{ComponentRequests, ServerLink};
 use server::SpinServer;
@@ -23,7 +24,7 @@ pub(super) use server::set_catch_all_route;
 use settings::Settings;
 
 use super::PreloadedEngines;
-use super::code::{CompiledCode, LinkedProgram, LinkedServer};
+use super::code::{CompiledCode, LinkedProgram};
 use super::command::run_linked;
 use super::concurrency::{InstanceRoom, ServerLimits, memories};
 use super::guest::{DesiredState, GuestContext, StopSource};
@@ -33,7 +34,7 @@ use super::request_queue::RequestQueue;
 use super::request_threads::{RequestThreads, thread_limit};
 use super::serve::{HandlerFactory, serve_until_stopped};
 use super::subscriptions::{MessageSettings, Subscriber, cron_trigger, redis_trigger};
-use crate::engine::POOLED_REQUESTS;
+use crate::engine::ACTIVE_REQUESTS;
 
 /// Maximum number of requests within the application that one request of a client can be nested in.
 const MAX_DEPTH: usize = 6;
@@ -54,7 +55,7 @@ pub struct SpinProgram {
 
 /// A component that is ready to be instantiated.
 struct LinkedComponent {
-    linked: LinkedServer,
+    linked: InstancePre<ComponentState>,
     stores: StoreFactory,
     grants: Arc<ComponentGrants>,
 }
@@ -66,8 +67,6 @@ struct LinkedApplication<'a> {
     /// The stores from which those of the components are derived.
     container: StoreFactory,
     components: Vec<LinkedComponent>,
-    /// Number of instances that fit into the engine's pool, whichever components they belong to.
-    capacity: usize,
     server: ServerLink,
 }
 
@@ -83,15 +82,14 @@ pub(super) async fn serve(
     let prepare = || {
         let settings = Settings::read(spec, &program.application)?;
         let application = LinkedApplication::link(preloaded, &settings, program, &context)?;
-        let (subscribers, for_messages) = application.subscribers()?;
+        let subscribers = application.subscribers()?;
         let command = settings.application.commands.first().map(|id| application.component(id)).transpose()?;
-        let command = command.map(|component| (application.stores(component, 0), component.linked.component.clone()));
-        let reserved = for_messages + usize::from(command.is_some());
-        let server = application.server(application.capacity.saturating_sub(reserved))?;
+        let command = command.map(|component| (application.stores(component, 0), component.linked.clone()));
+        let server = application.server()?;
 
         // Probes and `exec` reach the first component.
         let first = application.components.first().ok_or_else(|| missing("a component"))?;
-        let exports = (LinkedProgram::Component(first.linked.component.clone()), application.stores(first, 0));
+        let exports = (LinkedProgram::Component(first.linked.clone()), application.stores(first, 0));
         Ok((settings, server, subscribers, command, exports))
     };
     let (Settings { spec, port, application, .. }, server, subscribers, command, (program, stores)) = match prepare() {
@@ -146,12 +144,9 @@ impl<'a> LinkedApplication<'a> {
         let retained = settings.application.sources();
         let sources = program.application.sources().into_iter().zip(program.code);
         let mut binaries = BTreeMap::new();
-        let mut capacity = POOLED_REQUESTS as usize;
         for (source, file) in sources.filter(|(source, _)| retained.contains(source)) {
             let code = CompiledCode { file, program: Arc::default() };
-            let linked = code.server(preloaded, &context.export_calls.scheduler, settings.spec.memory_limit)?;
-            capacity = capacity.min(linked.pool_capacity.unwrap_or(usize::MAX));
-            binaries.insert(source, linked);
+            binaries.insert(source, code.component(preloaded)?);
         }
 
         let components = settings.application.components.iter().map(|component| {
@@ -159,7 +154,7 @@ impl<'a> LinkedApplication<'a> {
             configure(settings, component, linked, &container, program.files.as_deref(), context)
         });
         let components = components.collect::<Result<_, _>>()?;
-        Ok(Self { settings, context, container, components, capacity, server })
+        Ok(Self { settings, context, container, components, server })
     }
 
     fn component(&self, id: &str) -> Result<&LinkedComponent, WorkerExit> {
@@ -172,16 +167,15 @@ impl<'a> LinkedApplication<'a> {
         Arc::new(component.stores.with_router(Arc::new(ComponentRequests { grants, server, depth })))
     }
 
-    /// Returns a subscriber for each Redis and cron trigger, and the number of instances that they use together.
-    fn subscribers(&self) -> Result<(Vec<Subscriber>, usize), WorkerExit> {
+    /// Returns a subscriber for each Redis and cron trigger.
+    fn subscribers(&self) -> Result<Vec<Subscriber>, WorkerExit> {
         let Settings { spec, application, variables, .. } = self.settings;
         if application.redis.is_empty() && application.cron.is_empty() {
-            return Ok((Vec::new(), 0));
+            return Ok(Vec::new());
         }
 
         let GuestContext { output, export_calls, tasks, .. } = self.context;
         let mut messages = MessageSettings::new(spec, output, &export_calls.scheduler, tasks, None);
-        messages.concurrency = messages.concurrency.min(self.capacity.div_ceil(2));
         messages.shared = Some(Arc::new(Semaphore::new(messages.concurrency)));
 
         let expand = |template| variables.expand(template).map_err(|it| WorkerExit::not_started("read a trigger", it));
@@ -192,24 +186,24 @@ impl<'a> LinkedApplication<'a> {
             // As in Spin, the host subscribes without a grant of the component. The pod's annotation still applies.
             let stores = self.stores(component, 0);
             stores.host.check_trigger_server(&address)?;
-            redis_trigger(&component.linked.component, &stores, &address, &channel, messages.clone())
+            redis_trigger(&component.linked, &stores, &address, &channel, messages.clone())
         });
         let schedules = application.cron.iter().map(|trigger| {
             let component = self.component(&trigger.component)?;
             let stores = self.stores(component, 0);
-            cron_trigger(&component.linked.component, &stores, &application.name, trigger, spec, messages.clone())
+            cron_trigger(&component.linked, &stores, &application.name, trigger, spec, messages.clone())
         });
-        Ok((subscribers.chain(schedules).collect::<Result<_, _>>()?, messages.concurrency))
+        subscribers.chain(schedules).collect()
     }
 
-    /// Creates the HTTP server, whose requests use at most this many slots of the engine's pool.
-    fn server(&self, pool_slots: usize) -> Result<Arc<SpinServer>, WorkerExit> {
+    /// Creates the HTTP server.
+    fn server(&self) -> Result<Arc<SpinServer>, WorkerExit> {
         let Settings { spec, application, port, .. } = self.settings;
         let GuestContext { output, export_calls, tasks, .. } = self.context;
         let is_nested = self.components.iter().any(|component| component.grants.hosts.allows_internal_requests());
         let served: Vec<_> = self.components.iter().filter(|it| application.serves_http(&it.grants.id)).collect();
         let room = InstanceRoom {
-            memories: served.iter().map(|it| memories(it.linked.component.component())).max().unwrap_or(1),
+            memories: served.iter().map(|it| memories(it.linked.component())).max().unwrap_or(1),
             instances_per_request: if is_nested { 1 + NESTED_PER_REQUEST } else { 1 },
             is_shared: false,
         };
@@ -221,7 +215,7 @@ impl<'a> LinkedApplication<'a> {
             output: output.clone(),
             export_calls,
             threads: RequestThreads::new(thread_limit(spec), &export_calls.scheduler, &self.container.budget),
-            pool_slots: Arc::new(Semaphore::new(pool_slots)),
+            is_shared: false,
             max_connections: limits.connections,
         };
         let levels = (0..=if is_nested { MAX_DEPTH } else { 0 }).map(|depth| {
@@ -252,7 +246,7 @@ impl<'a> LinkedApplication<'a> {
 fn configure(
     settings: &Settings,
     component: &spin::Component,
-    linked: &LinkedServer,
+    linked: &InstancePre<ComponentState>,
     container: &StoreFactory,
     files: Option<&Path>,
     context: &GuestContext,
@@ -278,7 +272,7 @@ fn configure(
 fn limit_at_depth(concurrency: usize, depth: usize) -> usize {
     match depth.checked_sub(1) {
         None => concurrency,
-        Some(halvings) => (concurrency.max(POOLED_REQUESTS as usize) >> halvings).max(1),
+        Some(halvings) => (concurrency.max(ACTIVE_REQUESTS as usize) >> halvings).max(1),
     }
 }
 

@@ -185,13 +185,6 @@ impl GuestScheduler {
         Self::new(Arc::clone(&self.shared)).with_cpu_time(&self.cpu_time)
     }
 
-    /// Interrupts the guests of a further engine, for as long as it exists.
-    pub(super) fn add_engine(&self, engine: &Engine) {
-        let mut engines = self.shared.engines();
-        engines.retain(|known| known.upgrade().is_some_and(|known| !Engine::same(&known, engine)));
-        engines.push(engine.weak());
-    }
-
     /// Runs a guest. The ticker runs during its turns, and after a turn longer than a tick others go first. All turns
     /// of a scheduler are on one thread and never nested.
     pub(crate) async fn run<F: Future>(self, work: F) -> F::Output {

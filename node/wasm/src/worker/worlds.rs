@@ -15,13 +15,13 @@ use http::{Request, Response, Uri};
 use http_body_util::BodyExt;
 use tokio::sync::oneshot;
 use wasm_host::ComponentState;
-use wasmtime::component::InstancePre;
-use wasmtime::{Engine, Store, format_err};
+use wasmtime::component::{Instance, InstancePre};
+use wasmtime::{Store, format_err};
 use wasmtime_wasi::{p2, p3};
 use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 use wasmtime_wasi_http::{Error, WasiHttpView, p2 as http2, p3 as http3};
 
-use super::buffered_server::{BufferedServer, BufferedServerPre};
+use super::buffered_server::{BufferedExports, BufferedServer};
 use super::normalize::client_scheme;
 use super::request::{GuestResponse, RequestBody};
 
@@ -66,11 +66,11 @@ impl Command {
     }
 }
 
-/// Linked component that handles requests.
-pub(super) enum ServerPre {
-    Preview2(http2::bindings::ProxyPre<ComponentState>),
-    Preview3(http3::bindings::ServicePre<ComponentState>),
-    Buffered(BufferedServerPre),
+/// The handler that a linked component exports.
+pub(super) enum ServerExports {
+    Preview2(http2::bindings::ProxyIndices),
+    Preview3(http3::bindings::ServiceIndices),
+    Buffered(BufferedExports),
 }
 
 /// Instance of a server.
@@ -80,30 +80,22 @@ pub(super) enum Server {
     Buffered(BufferedServer),
 }
 
-impl ServerPre {
-    pub(super) fn new(linked: InstancePre<ComponentState>) -> wasmtime::Result<Self> {
-        if let Some(server) = BufferedServerPre::find(&linked)? {
+impl ServerExports {
+    pub(super) fn find(linked: &InstancePre<ComponentState>) -> wasmtime::Result<Self> {
+        if let Some(server) = BufferedExports::find(linked)? {
             return Ok(Self::Buffered(server));
         }
-        match http3::bindings::ServicePre::new(linked.clone()) {
+        match http3::bindings::ServiceIndices::new(linked) {
             Ok(service) => Ok(Self::Preview3(service)),
-            Err(_) => http2::bindings::ProxyPre::new(linked).map(Self::Preview2),
+            Err(_) => http2::bindings::ProxyIndices::new(linked).map(Self::Preview2),
         }
     }
 
-    pub(super) fn engine(&self) -> &Engine {
-        match self {
-            Self::Preview2(proxy) => proxy.engine(),
-            Self::Preview3(service) => service.engine(),
-            Self::Buffered(server) => server.engine(),
-        }
-    }
-
-    pub(super) async fn instantiate(&self, store: &mut Store<ComponentState>) -> wasmtime::Result<Server> {
+    pub(super) fn load(&self, store: &mut Store<ComponentState>, instance: &Instance) -> wasmtime::Result<Server> {
         Ok(match self {
-            Self::Preview2(proxy) => Server::Preview2(proxy.instantiate_async(store).await?),
-            Self::Preview3(service) => Server::Preview3(service.instantiate_async(store).await?),
-            Self::Buffered(server) => Server::Buffered(Box::pin(server.instantiate(store)).await?),
+            Self::Preview2(proxy) => Server::Preview2(proxy.load(store, instance)?),
+            Self::Preview3(service) => Server::Preview3(service.load(store, instance)?),
+            Self::Buffered(server) => Server::Buffered(server.load(store, instance)?),
         })
     }
 }

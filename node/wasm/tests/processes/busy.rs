@@ -1,14 +1,19 @@
-//! Busy servers, whose instances come from a resident pool if the kernel supports it.
+//! Busy servers, which rewind their instances.
 
+use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use crate::features::{check_concurrent_requests, check_interruption};
-use crate::http::{TestServer, post, serve, serve_guest};
+use wasm::WorkerSpec;
 
-/// A server of WASI 0.2, which has the ordinary pool otherwise, and one of WASI 0.3, which has none.
+use crate::features::{check_concurrent_requests, check_interruption};
+use crate::http::{TestServer, metrics, post, serve, serve_guest};
+use crate::support::{TestEnv, reserve_port, spec};
+use crate::worker::Worker;
+
+/// A server of WASI 0.2, and one of WASI 0.3.
 const SERVERS: [&str; 2] = ["http-cases.wasm", "preview3-http.wasm"];
 
-/// Longest wait for a pool to be created or dropped.
+/// Longest wait for a server to become busy or idle.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Number of requests whose page faults are counted together.
@@ -23,9 +28,9 @@ fn make_busy(server: &TestServer) {
             assert_eq!(post(server.port, "/count", ""), (200, "1".to_owned()));
         }
 
-        // Without a resident pool, every instance faults at least its stack and its data in.
+        // Every new instance faults at least its stack and its data in.
         let faults = server.worker.page_faults() - before;
-        if faults < BATCH || !wasm::open_page_map() {
+        if faults < BATCH {
             return;
         }
         assert!(Instant::now() < deadline, "{BATCH} requests still cause {faults} page faults");
@@ -33,7 +38,6 @@ fn make_busy(server: &TestServer) {
 }
 
 pub(crate) fn requests_do_not_see_the_memory_of_earlier_ones() {
-    // More than a slot keeps.
     let body = "0123456789".repeat(30_000);
     for guest in SERVERS {
         let server = serve_guest(guest, |_| {});
@@ -69,19 +73,31 @@ pub(crate) fn the_memory_limit_applies() {
     assert_eq!(post(server.port, "/grow", "").1, "refused");
 }
 
-pub(crate) fn the_pool_is_released_without_load_and_created_again() {
+pub(crate) fn the_instance_is_released_without_load_and_created_again() {
     let server = serve(|_| {});
-    assert_eq!(post(server.port, "/count", "").1, "1");
-    // A pool reserves far more address space than anything else, so a second one doubles it.
-    let limit = server.worker.address_space() * 3 / 2;
-
     make_busy(&server);
-    assert_eq!(server.worker.address_space() > limit, wasm::open_page_map());
+    // A memory reserves 4 GiB.
+    let limit = server.worker.address_space() - (2 << 30);
 
     let deadline = Instant::now() + TIMEOUT;
     while server.worker.address_space() > limit {
-        assert!(Instant::now() < deadline, "an idle server keeps its resident pool");
+        assert!(Instant::now() < deadline, "an idle server keeps its instance");
         std::thread::sleep(Duration::from_millis(100));
     }
     make_busy(&server);
+}
+
+pub(crate) fn instances_are_rewound() {
+    const REQUESTS: u64 = 200;
+
+    for guest in SERVERS {
+        let (env, port) = (TestEnv::new(), reserve_port());
+        let spec = WorkerSpec { port: Some(port), addresses: vec![Ipv4Addr::LOCALHOST.into()], ..spec(guest) };
+        let (_worker, link) = Worker::start_with_link(&spec, &env.compiled(guest));
+        for _ in 0..REQUESTS {
+            assert_eq!(post(port, "/count", ""), (200, "1".to_owned()));
+        }
+        let created = metrics(&link).instances_made;
+        assert!(created <= REQUESTS / 20, "{guest} has needed {created} instances");
+    }
 }

@@ -1,19 +1,19 @@
-//! Features of WebAssembly, in commands and in servers with and without the instance pool.
+//! Features of WebAssembly, in commands and in servers.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use wasm::engine::POOLED_REQUESTS;
+use wasm::engine::ACTIVE_REQUESTS;
 use wasm::{ExitReason, WorkerExit};
 use wasmparser::{Parser, Payload};
 
-use crate::http::{post, serve, serve_guest};
+use crate::http::{post, serve_guest};
 use crate::instance_reuse::Client;
 use crate::support::{TestEnv, fixture, spec};
 use crate::worker::Worker;
 
-/// Fields of a module whose start function uses each feature, and traps if a result is wrong. It fits into the pool.
+/// Fields of a module whose start function uses each feature, and traps if a result is wrong.
 pub(crate) const FEATURES: &str = r"
     (type $pair (struct (field i32) (field externref)))
     (tag $thrown (param i32))
@@ -32,7 +32,7 @@ pub(crate) const FEATURES: &str = r"
       (call $tail (i32x4.extract_lane 0 (v128.load $second (i32.const 8)))))
     (start $check)";
 
-/// Fields of a module with a table that is larger than a slot of the pool, and grows.
+/// Fields of a module with a large table that grows.
 const LARGE_TABLE: &str = r"
     (table $large 100000 funcref)
     (func $check (if (i32.lt_s (table.grow $large (ref.null func) (i32.const 100000)) (i32.const 0)) (then unreachable)))
@@ -80,7 +80,7 @@ pub(crate) fn check_concurrent_requests(port: u16) {
         assert_eq!(String::from_utf8_lossy(&status), "HTTP/1.1 200");
         stream
     };
-    drop((0..POOLED_REQUESTS).map(start_request).collect::<Vec<_>>());
+    drop((0..ACTIVE_REQUESTS).map(start_request).collect::<Vec<_>>());
 }
 
 /// Checks that a spinning request does not block the next one.
@@ -125,7 +125,7 @@ pub(crate) fn gc_heap_counts_against_the_memory_limit() {
     assert!(kept.message.contains("GC heap out of memory"), "{kept:?}");
 }
 
-pub(crate) fn pool_holds_all_requests_of_a_complex_component() {
+pub(crate) fn a_complex_component_serves_concurrent_requests() {
     // With the guest's own modules, more core instances than a Python component has.
     let instances = "(core instance (instantiate $empty))".repeat(20);
     let fields =
@@ -135,7 +135,7 @@ pub(crate) fn pool_holds_all_requests_of_a_complex_component() {
     check_concurrent_requests(server.port);
 }
 
-pub(crate) fn component_that_exceeds_the_pool_runs_without_it() {
+pub(crate) fn a_component_with_a_large_table_serves_concurrent_requests() {
     let env = TestEnv::new();
     let guest = server_with(&env, &format!("(core module $m {LARGE_TABLE}) (core instance (instantiate $m))"));
     let server = serve_guest(&guest, |_| {});
@@ -143,13 +143,9 @@ pub(crate) fn component_that_exceeds_the_pool_runs_without_it() {
     check_interruption(server.port);
 }
 
-pub(crate) fn server_of_wasi_0_2_with_asynchronous_features_has_a_pool() {
+pub(crate) fn a_server_of_wasi_0_2_can_use_asynchronous_features() {
     let env = TestEnv::new();
     let server = serve_guest(&server_with(&env, "(type (stream u8))"), |spec| spec.cpu_limit_milli = Some(1000));
-
-    // A pool reserves far more address space than anything else, and every worker inherits the synchronous one.
-    let ordinary = serve(|_| {});
-    assert!(server.worker.address_space() > ordinary.worker.address_space() * 3 / 2);
 
     check_concurrent_requests(server.port);
     check_interruption(server.port);

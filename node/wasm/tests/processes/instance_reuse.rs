@@ -16,6 +16,16 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// More requests than the queue holds.
 const TOO_MANY_REQUESTS: usize = 256 + 8;
 
+/// Returns the status of a response and its body, or its first chunk; `None` if its end is missing.
+pub(crate) fn complete_response(text: &str) -> Option<(u16, String)> {
+    let (head, body) = text.split_once("\r\n\r\n")?;
+    let body = match head.lines().find_map(|line| line.strip_prefix("content-length: ")) {
+        Some(length) => body.get(..length.parse().unwrap())?,
+        None => body.ends_with("0\r\n\r\n").then(|| body.split("\r\n").nth(1))??,
+    };
+    Some((head[9..12].parse().unwrap(), body.to_owned()))
+}
+
 /// Client with a persistent connection.
 pub(crate) struct Client(TcpStream);
 
@@ -30,20 +40,23 @@ impl Client {
         self.0.write_all(format!("GET {path} HTTP/1.1\r\nHost: test\r\n\r\n").as_bytes()).unwrap();
     }
 
-    /// Sends a request; returns the response's status and the text of its only chunk.
+    /// Sends a request; returns the response's status and its text.
     pub(crate) fn get(&mut self, path: &str) -> (u16, String) {
         self.send(path);
+        self.response()
+    }
+
+    pub(crate) fn response(&mut self) -> (u16, String) {
         let mut bytes = Vec::new();
         let mut buffer = [0; 4096];
-        let is_complete = |bytes: &[u8]| bytes.ends_with(b"0\r\n\r\n") || bytes.ends_with(b"failed");
-        while !is_complete(&bytes) {
+        loop {
             let read = self.0.read(&mut buffer).unwrap();
             assert!(read > 0, "the connection was closed after {:?}", String::from_utf8_lossy(&bytes));
             bytes.extend_from_slice(&buffer[..read]);
+            if let Some(response) = complete_response(&String::from_utf8_lossy(&bytes)) {
+                return response;
+            }
         }
-        let text = String::from_utf8(bytes).unwrap();
-        let (head, body) = text.split_once("\r\n\r\n").unwrap();
-        (head[9..12].parse().unwrap(), body.split("\r\n").nth(1).unwrap_or(body).to_owned())
     }
 
     /// Reads until this text has arrived.
@@ -91,7 +104,7 @@ pub(crate) fn idle_instances_are_dropped_for_new_connections() {
     // More connections than the pool has instances, with one instance kept for each.
     let server = serve_serially(|spec| spec.reuse = Reuse::PerConnection);
     let mut clients: Vec<Client> =
-        (0..wasm::engine::POOLED_REQUESTS + 8).map(|_| Client::connect(server.port)).collect();
+        (0..wasm::engine::ACTIVE_REQUESTS + 8).map(|_| Client::connect(server.port)).collect();
     for client in &mut clients {
         assert_eq!(client.count(), "1");
     }

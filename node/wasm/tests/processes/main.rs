@@ -89,7 +89,8 @@ fn busy_trials() -> Vec<Trial> {
         busy::all_concurrent_requests_get_an_instance,
         busy::spinning_requests_are_interrupted,
         busy::the_memory_limit_applies,
-        busy::the_pool_is_released_without_load_and_created_again,
+        busy::instances_are_rewound,
+        busy::the_instance_is_released_without_load_and_created_again,
         parallel::very_slow_requests_use_all_allowed_cpus_and_time_out,
         parallel::requests_of_a_busy_server_are_handled_alike_on_other_threads,
         parallel::limits_and_reuse_keep_requests_on_one_thread,
@@ -187,15 +188,15 @@ fn feature_trials() -> Vec<Trial> {
     trials![
         compile::a_feature_that_is_off_is_named,
         features::commands_use_the_engines_default_features,
-        features::component_that_exceeds_the_pool_runs_without_it,
+        features::a_component_with_a_large_table_serves_concurrent_requests,
         features::gc_heap_counts_against_the_memory_limit,
-        features::pool_holds_all_requests_of_a_complex_component,
-        features::server_of_wasi_0_2_with_asynchronous_features_has_a_pool,
+        features::a_complex_component_serves_concurrent_requests,
+        features::a_server_of_wasi_0_2_can_use_asynchronous_features,
         named_imports::a_dependency_gets_a_named_import_only_if_it_inherits_its_interface,
         named_imports::an_export_of_the_interface_satisfies_a_named_import,
         named_imports::each_name_has_its_own_backend_and_needs_its_own_grant,
         threads::a_command_runs_threads_up_to_the_limit,
-        threads::a_server_with_threads_does_not_share_the_stacks_of_a_pool,
+        threads::a_server_with_threads_serves_concurrent_requests,
     ]
 }
 
@@ -241,6 +242,8 @@ fn worker_trials() -> Vec<Trial> {
         http::sigterm_waits_for_running_requests,
         http::server_without_port_is_rejected,
         streams::body_parts_and_trailers_are_relayed_in_order,
+        streams::a_client_gets_the_response_to_an_upload_that_is_not_read,
+        streams::heads_that_the_ingress_admits_are_accepted,
         streams::pipelined_requests_are_answered_in_order,
         streams::aborted_response_looks_incomplete,
         streams::aborted_response_is_an_error_over_http2,

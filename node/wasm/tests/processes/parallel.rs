@@ -13,10 +13,10 @@ use crate::streams::get;
 /// Name of the further threads.
 const THREAD: &str = "requests";
 
-/// Request timeout. One request that computes for this long makes its server slow, even without a resident pool.
+/// Request timeout. One request that computes for this long makes its server slow, even if it is not busy.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Number of requests that give a server a resident pool, and an average CPU time like theirs.
+/// Number of requests that make a server busy, and give it an average CPU time like theirs.
 const WARM_UP_REQUESTS: usize = 150;
 
 /// Returns the number of further threads that a server with a limit of two CPUs starts on this machine.

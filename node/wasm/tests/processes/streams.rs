@@ -14,8 +14,8 @@ use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use wasm::Reuse;
 
-use crate::http::{TestServer, serve, serve_guest, serve_serially, upstream_server, within};
-use crate::instance_reuse::Client;
+use crate::http::{TestServer, post, post_with_headers, serve, serve_guest, serve_serially, upstream_server, within};
+use crate::instance_reuse::{Client, complete_response};
 
 /// Longest wait for anything.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -85,8 +85,8 @@ pub(crate) fn pipelined_requests_are_answered_in_order() {
     let requests = [get("/a", ""), get("/count", ""), get("/count", ""), get("/b", "Connection: close\r\n")].concat();
     stream.write_all(requests.as_bytes()).unwrap();
     let responses = read_to_close(&mut stream);
-    let bodies: Vec<&str> = responses.split("\r\n\r\n").filter_map(|part| part.split("\r\n").nth(1)).collect();
-    let bodies: Vec<&str> = bodies.into_iter().filter(|line| ["/a", "1", "2", "/b"].contains(line)).collect();
+    let body = |(start, _)| complete_response(&responses[start..]).unwrap().1;
+    let bodies: Vec<String> = responses.match_indices("HTTP/1.1 200").map(body).collect();
     assert_eq!(bodies, ["/a", "1", "2", "/b"], "{responses}");
 }
 
@@ -98,7 +98,7 @@ pub(crate) fn get(server: &TestServer, path: &str) -> String {
 }
 
 pub(crate) fn aborted_response_looks_incomplete() {
-    let is_complete = |response: &str| response.ends_with("\r\n0\r\n\r\n");
+    let is_complete = |response: &str| complete_response(response).is_some_and(|(status, _)| status == 200);
     let limit = Duration::from_secs(1);
     for reuse in [Reuse::PerRequest, Reuse::PerConnection] {
         let server = serve(|spec| {
@@ -132,7 +132,7 @@ pub(crate) fn aborted_response_is_an_error_over_http2() {
         let request = Request::get("http://test/broken").body(body).unwrap();
         // A slow client sees the end of the stream before it has read the response's head.
         if let Ok(response) = send(&server, Version::HTTP_2, request).await {
-            response.into_body().collect().await.map(|_| ()).unwrap_err();
+            assert!(response.status() == 500 || response.into_body().collect().await.is_err());
         }
     });
 }
@@ -151,7 +151,7 @@ pub(crate) fn disconnected_client_frees_its_permit() {
         cancelled.send("/count");
         drop(cancelled);
         drop(disconnecting);
-        waiting.read_until("\r\n1\r\n1\r\n0\r\n\r\n");
+        assert_eq!(waiting.response(), (200, "1".to_owned()));
     }
 }
 
@@ -215,5 +215,32 @@ pub(crate) fn head_response_does_not_count_as_disconnect() {
             assert_eq!(response.status().as_u16(), 200);
             assert!(response.into_body().collect().await.unwrap().to_bytes().is_empty());
         }
+    });
+}
+
+pub(crate) fn a_client_gets_the_response_to_an_upload_that_is_not_read() {
+    let upload = "x".repeat(16 << 20);
+    for guest in ["http-cases.wasm", "preview3-http.wasm"] {
+        let server = serve_guest(guest, |_| {});
+        assert_eq!(post(server.port, "/unread", &upload), (200, "/unread".to_owned()), "{guest}");
+        assert_eq!(post(server.port, "/trap", &upload).0, 500, "{guest}");
+
+        // A client that asks first is not made to send it.
+        let mut stream = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
+        write!(stream, "POST /unread HTTP/1.1\r\nHost: test\r\nExpect: 100-continue\r\nContent-Length: 9\r\n\r\n")
+            .unwrap();
+        assert!(read_to_close(&mut stream).starts_with("HTTP/1.1 200"), "{guest}");
+    }
+}
+
+pub(crate) fn heads_that_the_ingress_admits_are_accepted() {
+    let server = serve(|_| {});
+    let fields = Vec::from_iter((0..520).map(|number| format!("x-{number}: {}\r\n", "v".repeat(115)))).concat();
+    assert_eq!(post_with_headers(server.port, "/fine", &fields, "").0, 200);
+
+    block_on(async {
+        let request = Request::get("http://test/fine").header("cookie", "c".repeat(64 << 10));
+        let response = send(&server, Version::HTTP_2, request.body(Channel::new(1).1).unwrap()).await;
+        assert_eq!(response.unwrap().status(), 200);
     });
 }

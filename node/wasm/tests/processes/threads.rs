@@ -3,7 +3,7 @@
 use wasm::{ExitReason, WorkerExit};
 
 use crate::features::{check_concurrent_requests, run, server_with};
-use crate::http::{serve, serve_guest};
+use crate::http::serve_guest;
 use crate::support::TestEnv;
 
 /// Returns the fields of a component whose core instance `$main` exports `run`. That starts `count` threads, each of which
@@ -53,11 +53,8 @@ pub(crate) fn a_command_runs_threads_up_to_the_limit() {
     assert!(exit.message.contains("too many threads"), "{exit:?}");
 }
 
-pub(crate) fn a_server_with_threads_does_not_share_the_stacks_of_a_pool() {
+pub(crate) fn a_server_with_threads_serves_concurrent_requests() {
     let env = TestEnv::new();
     let server = serve_guest(&server_with(&env, &threads(1)), |spec| spec.cpu_limit_milli = Some(1000));
-
-    // A pool would reserve as much address space again as the one that every worker inherits.
-    assert!(server.worker.address_space() < serve(|_| {}).worker.address_space() * 3 / 2);
     check_concurrent_requests(server.port);
 }

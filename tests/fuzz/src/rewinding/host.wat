@@ -1,0 +1,12 @@
+(import "host" (instance $host
+  (export "first" (type $first (sub resource)))
+  (export "second" (type $second (sub resource)))
+  (export "request" (func (result u32)))
+  (export "log" (func (param "value" u64)))
+  (export "random" (func (result u64)))
+  (export "use-seed" (func (param "seed" u64)))
+  (export "wait" (func))
+  (export "consume" (func (param "value" (own $first))))
+  (export "one" (func (result (own $first))))
+  (export "either" (func (param "ok" bool) (result (result (tuple u8 (own $second)) (error (own $first))))))
+  (export "many" (func (param "count" u32) (result (list (tuple u64 (option (own $second)))))))))
