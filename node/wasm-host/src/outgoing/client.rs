@@ -4,12 +4,13 @@
 mod tests;
 
 use std::collections::VecDeque;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use http::header::{CONTENT_TYPE, HOST};
-use http::{Extensions, HeaderMap, Request, Response, Version};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST};
+use http::{Extensions, HeaderMap, HeaderValue, Method, Request, Response, Version};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::client::legacy::connect::capture_connection;
@@ -25,7 +26,7 @@ use super::connector::{Connector, UsedFlag, needs_tunnel};
 use super::container_network::ContainerNetwork;
 use super::failure::{Failure, Retry};
 use super::proxy::Proxy;
-use super::target::Target;
+use super::target::{Target, without_brackets};
 
 /// Default connect timeout: longer than any working network takes.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,6 +37,11 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time after which an idle connection is no longer used: less than the 60 s after which many load balancers drop it.
 /// hyper's timer stops with the last idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Time for which the connections to a server get new requests, without and with TLS. A Service balances connections, so
+/// its new replicas get requests only through new ones.
+const PLAIN_LIFETIME: Duration = Duration::from_secs(3);
+const TLS_LIFETIME: Duration = Duration::from_secs(30);
 
 /// Maximum number of servers to which connections are kept.
 const MAX_SERVERS: usize = 16;
@@ -71,6 +77,8 @@ struct ServerPool {
     target: Target,
     is_h2c: bool,
     client: Client<Connector, ReplayBody>,
+    /// Time from which it gets no requests.
+    expires_at: Option<Instant>,
 }
 
 impl HttpClient {
@@ -94,6 +102,11 @@ impl HttpClient {
         let authority = head.uri.authority().map_or("", |authority| authority.as_str());
         if (target.tls || is_h2c) && head.headers.get(HOST).is_some_and(|host| host == authority) {
             head.headers.remove(HOST);
+        }
+
+        // Without it, some servers answer with status 411.
+        if http_body::Body::is_end_stream(&body) && [Method::POST, Method::PUT, Method::PATCH].contains(&head.method) {
+            head.headers.entry(CONTENT_LENGTH).or_insert(HeaderValue::from_static("0"));
         }
 
         let proxy = self.network.proxies.select(&head.uri, target).map_err(|error| {
@@ -138,7 +151,8 @@ impl HttpClient {
     fn pool(&self, target: &Target, is_h2c: bool, proxy: Option<&Proxy>) -> Arc<ServerPool> {
         let mut pools = self.pools();
         let position = pools.iter().position(|pool| pool.target == *target && pool.is_h2c == is_h2c);
-        let pool = position.and_then(|position| pools.remove(position)).unwrap_or_else(|| {
+        let pool = position.and_then(|position| pools.remove(position));
+        let pool = pool.filter(|pool| pool.expires_at.is_none_or(|at| Instant::now() < at)).unwrap_or_else(|| {
             let (network, permits) = (Arc::clone(&self.network), Arc::clone(&self.permits));
             Arc::new(ServerPool::new(Connector {
                 target: target.clone(),
@@ -171,7 +185,13 @@ impl ServerPool {
             .http2_max_header_list_size(HEADER_BYTES_MAX)
             .http2_only(connector.is_h2c);
         builder.http2_initial_stream_window_size(STREAM_WINDOW).http2_initial_connection_window_size(CONNECTION_WINDOW);
-        Self { target: connector.target.clone(), is_h2c: connector.is_h2c, client: builder.build(connector) }
+        let expires_at = lifetime(&connector.target).map(|lifetime| Instant::now() + lifetime);
+        Self {
+            target: connector.target.clone(),
+            is_h2c: connector.is_h2c,
+            expires_at,
+            client: builder.build(connector),
+        }
     }
 
     async fn send(
@@ -203,6 +223,13 @@ impl ServerPool {
         }
         Ok(response)
     }
+}
+
+/// Returns the time for which connections to a server are used; `None` for one in the same pod, which has no replicas.
+fn lifetime(target: &Target) -> Option<Duration> {
+    let is_local =
+        target.host == "localhost" || without_brackets(&target.host).parse().is_ok_and(|it: IpAddr| it.is_loopback());
+    (!is_local).then_some(if target.tls { TLS_LIFETIME } else { PLAIN_LIFETIME })
 }
 
 /// Whether a request failed on a connection that had carried a response before.

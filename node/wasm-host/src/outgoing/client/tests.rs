@@ -52,8 +52,11 @@ async fn echo_server(tls: Option<TlsAcceptor>) -> SocketAddr {
             let service = service_fn(move |request: Request<Incoming>| async move {
                 let host = request.headers().contains_key(HOST);
                 let seen = format!("connection {number}, {:?}, host: {host}", request.version());
+                let length = request.headers().get(CONTENT_LENGTH).map_or("none", |it| it.to_str().unwrap()).to_owned();
                 let body = request.into_body().collect().await.unwrap();
-                Ok::<_, Infallible>(Response::builder().header("seen", seen).body(body).unwrap())
+                Ok::<_, Infallible>(
+                    Response::builder().header("seen", seen).header("length", length).body(body).unwrap(),
+                )
             });
             tokio::spawn(async move {
                 let builder = auto::Builder::new(TokioExecutor::new());
@@ -156,6 +159,29 @@ async fn connections_are_reused_by_one_client_only() {
     for (client, number) in [(&first, 1), (&first, 1), (&second, 2), (&first, 1)] {
         let (headers, _) = send(client, request("POST", &url, "application/grpc-web")).await.unwrap();
         assert_eq!(headers["seen"], format!("connection {number}, HTTP/1.1, host: true"));
+    }
+}
+
+#[tokio::test]
+async fn connections_to_other_pods_are_replaced_while_they_are_in_use() {
+    let lifetime_of = |url: &str| lifetime(&Target::of(&url.parse().unwrap()).unwrap()).map(|time| time.as_secs());
+    let urls = ["http://backend", "http://10.96.0.9", "https://backend", "http://localhost", "http://[::1]"];
+    assert_eq!(urls.map(lifetime_of), [Some(3), Some(3), Some(30), None, None]);
+
+    let (client, url) = (client(Vec::new()), format!("http://{}/", echo_server(None).await));
+    for number in [1, 2] {
+        let (headers, _) = send(&client, request("POST", &url, "")).await.unwrap();
+        assert_eq!(headers["seen"], format!("connection {number}, HTTP/1.1, host: true"));
+        Arc::get_mut(&mut client.pools()[0]).unwrap().expires_at = Some(Instant::now());
+    }
+}
+
+#[tokio::test]
+async fn a_post_without_a_body_has_a_length() {
+    let (client, url) = (client(Vec::new()), format!("http://{}/", echo_server(None).await));
+    for (method, length) in [("POST", "0"), ("GET", "none")] {
+        let (headers, _) = send(&client, request(method, &url, "").map(|_| WasiBody::default())).await.unwrap();
+        assert_eq!(headers["length"], length);
     }
 }
 
