@@ -36,7 +36,7 @@ impl ReadyBody {
 
     /// Reads the frames that are ready.
     pub(super) fn read_ahead(&mut self) -> Result<(), Error> {
-        while self.length < READ_AHEAD_BYTES
+        while self.length <= READ_AHEAD_BYTES
             && self.frames.len() < READ_AHEAD_FRAMES
             && let Some(frame) = self.rest.as_mut().and_then(|rest| rest.frame().now_or_never())
         {

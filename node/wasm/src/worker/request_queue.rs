@@ -10,14 +10,22 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout_at};
 use wasm_host::memory_budget::Priority;
+use wasmtime::component::Component;
 
 use crate::engine::ACTIVE_REQUESTS;
 
 /// Probes that run beside the other requests. Further ones wait like those.
 const MAX_PROBES: u32 = 8;
 
-/// Maximum number of requests that start at a time.
-const MAX_STARTING: usize = 32;
+/// Minimum number of requests that start at a time.
+const MIN_STARTING: usize = 4;
+
+/// Starting requests are expected to write the memory limit divided by this.
+const STARTING_LIMIT_DIVISOR: u64 = 5;
+
+/// Bytes that a request is expected to write for each page of its initial memory, and at most.
+const WRITTEN_PER_PAGE: u64 = 16 << 10;
+const WRITTEN_MAX: u64 = 4 << 20;
 
 /// A request counts as starting for this many pauses. Each also waits for all tasks that are ready, so a busy server
 /// gives its requests longer.
@@ -44,6 +52,7 @@ pub(super) struct StartGate {
     starting: Arc<Semaphore>,
     /// Permits for starting and computing requests together.
     active: Arc<Semaphore>,
+    limit: usize,
 }
 
 /// Permit to run a request, until it is dropped.
@@ -108,15 +117,21 @@ impl RequestQueue {
 }
 
 impl StartGate {
-    pub(super) fn new() -> Self {
-        let [starting, active] = [MAX_STARTING, ACTIVE_REQUESTS as usize].map(|count| Arc::new(Semaphore::new(count)));
-        Self { starting, active }
+    /// Creates a gate for as many requests as are unlikely to wait for memory. Waiting here costs less than waiting for that.
+    pub(super) fn new(component: &Component, memory_limit: Option<u64>) -> Self {
+        let pages = component.resources_required().and_then(|required| required.max_initial_memory_size);
+        let written = pages.unwrap_or_default().saturating_mul(WRITTEN_PER_PAGE).clamp(1, WRITTEN_MAX);
+        let fitting = memory_limit.and_then(|limit| usize::try_from(limit / STARTING_LIMIT_DIVISOR / written).ok());
+        let limit = fitting.unwrap_or(usize::MAX).clamp(MIN_STARTING, ACTIVE_REQUESTS as usize);
+
+        let [starting, active] = [limit, ACTIVE_REQUESTS as usize].map(|count| Arc::new(Semaphore::new(count)));
+        Self { starting, active, limit }
     }
 
     async fn acquire(&self, deadline: Instant) -> Option<StartPermit> {
         let active = acquire_until(&self.active, 1, deadline).await?;
         let starting = acquire_until(&self.starting, 1, deadline).await?;
-        let is_scarce = self.starting.available_permits() < MAX_STARTING / 2;
+        let is_scarce = self.starting.available_permits() < self.limit / 2;
         Some(StartPermit { starting, _active: active, is_scarce })
     }
 }

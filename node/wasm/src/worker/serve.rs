@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Request, Response};
+use http::{Method, Request, Response, Version};
 use http_body_util::BodyExt;
 use http_util::preface::WholePreface;
 use hyper::service::service_fn;
@@ -266,12 +266,12 @@ impl HandlerFactory<'_> {
         queue: RequestQueue,
     ) -> Result<RequestHandler, WorkerExit> {
         let Self { spec, port, output, export_calls, threads, is_shared, max_connections } = self;
-        let is_filter = is_filter(&linked);
+        let (is_filter, gate) = (is_filter(&linked), StartGate::new(linked.component(), spec.memory_limit));
         let limits = InstanceLimits { total: queue.limit().max(ACTIVE_REQUESTS as usize), is_shared: *is_shared };
         let instances = InstancePool::new(linked, stores, spec.reuse, limits)
             .map_err(start_error("find wasi:http/incoming-handler"))?;
         Ok(RequestHandler {
-            gate: StartGate::new(),
+            gate,
             instances,
             queue,
             max_connections: *max_connections,
@@ -348,7 +348,7 @@ async fn serve_connection<S: HttpServer>(
         permit.mark_used();
         // The guest may be composed with a filter, which trusts this header. The proxy does not send it over HTTP.
         request.headers_mut().remove(filter_protocol::SETTINGS);
-        let version = request.version();
+        let (version, is_head) = (request.version(), request.method() == Method::HEAD);
         let is_probe = lame_duck.record_request(request.headers_mut());
         if is_probe {
             request.extensions_mut().insert(Priority::Probe);
@@ -358,6 +358,10 @@ async fn serve_connection<S: HttpServer>(
         let (handler, state, lame_duck) = (Arc::clone(&handler), Arc::clone(&state), Arc::clone(&lame_duck));
         async move {
             let mut response = handler.response(state, request).await;
+            // hyper leaves the body out only in HTTP/1.
+            if is_head && version == Version::HTTP_2 {
+                *response.body_mut() = ResponseBody::default();
+            }
             lame_duck.announce_close(version, response.headers_mut());
             Ok::<_, Infallible>(span.end_after(response))
         }

@@ -244,6 +244,7 @@ fn worker_trials() -> Vec<Trial> {
         streams::body_parts_and_trailers_are_relayed_in_order,
         streams::a_client_gets_the_response_to_an_upload_that_is_not_read,
         streams::heads_that_the_ingress_admits_are_accepted,
+        streams::a_head_response_has_no_body_over_http2,
         streams::pipelined_requests_are_answered_in_order,
         streams::aborted_response_looks_incomplete,
         streams::aborted_response_is_an_error_over_http2,

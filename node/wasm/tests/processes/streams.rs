@@ -244,3 +244,13 @@ pub(crate) fn heads_that_the_ingress_admits_are_accepted() {
         assert_eq!(response.unwrap().status(), 200);
     });
 }
+
+pub(crate) fn a_head_response_has_no_body_over_http2() {
+    let server = serve(|_| {});
+    block_on(async {
+        let request = Request::head("http://test/fine").body(Channel::new(1).1).unwrap();
+        let response = send(&server, Version::HTTP_2, request).await.unwrap();
+        assert!(response.status() == 200 && response.headers().get("content-length").is_none_or(|it| it == "5"));
+        assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "");
+    });
+}
