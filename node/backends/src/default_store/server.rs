@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt};
 use tokio::io::{AsyncRead, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore, mpsc};
@@ -279,20 +279,28 @@ impl Server {
     /// Executes requests until the connection fails. Then all that the client has open is dropped.
     async fn read_requests(
         &self,
-        mut stream: impl AsyncRead + Unpin,
+        mut stream: BufReader<impl AsyncRead + Unpin>,
         ClientStore { name, store }: &ClientStore,
         responses: mpsc::UnboundedSender<Frame>,
     ) -> io::Result<()> {
         let (mut handles, mut running) = (Handles::default(), JoinSet::new());
         let in_flight = Arc::new(Semaphore::new(protocol::MAX_IN_FLIGHT));
+        let mut checked_bytes = 0_usize;
         loop {
             let length = protocol::read_length(&mut stream, protocol::MAX_REQUEST, CLIENT_TIMEOUT).await?;
             let memory = Arc::clone(&self.request_memory).acquire_many_owned(length).await;
             let Request { id, operation } = protocol::read_content(&mut stream, length).await?;
             while running.try_join_next().is_some() {}
 
-            // The next handshake explains the damage, or opens the restored store.
-            store.check().map_err(|error| io::Error::new(io::ErrorKind::InvalidData, with_remedy(error, name)))?;
+            // One check covers all requests that had arrived before it.
+            checked_bytes = match checked_bytes.checked_sub(size_of_val(&length) + length as usize) {
+                Some(rest) => rest,
+                None => {
+                    // The next handshake explains the damage, or opens the restored store.
+                    let damaged = |error| io::Error::new(io::ErrorKind::InvalidData, with_remedy(error, name));
+                    store.check().map_err(damaged).map(|()| stream.buffer().len())?
+                }
+            };
 
             if let Operation::Close(handle) = operation {
                 handles.close(handle);
@@ -302,7 +310,7 @@ impl Server {
             let answer = handles.start(store, id, operation);
             let (responses, response_memory) = (responses.clone(), Arc::clone(&self.response_memory));
             let name = Arc::clone(name);
-            running.spawn(async move {
+            let mut answering = Box::pin(async move {
                 let result = answer.await.map_err(|error| with_remedy(error, &name));
                 drop(memory);
 
@@ -310,6 +318,10 @@ impl Server {
                 // A small response holds the slot of its request, so that a client that does not read is not read.
                 drop(responses.send((content, share.or_else(|| slot.split(1)))));
             });
+            // Most reads are answered at once, and need no task.
+            if (&mut answering).now_or_never().is_none() {
+                running.spawn(answering);
+            }
         }
     }
 }

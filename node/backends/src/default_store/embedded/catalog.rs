@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rusqlite::Connection;
+use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 
 use super::integrity::{self, OpenFiles};
@@ -19,18 +20,38 @@ const MAX_QUEUED_WRITES: usize = 256;
 /// Maximum number of expired entries that one transaction removes.
 const MAX_EXPIRED: u32 = 1000;
 
+/// Maximum length of the value of a [`WriteKind::SmallEntry`], and more bytes than such a write can add to the file.
+pub(super) const SMALL_VALUE: usize = 16 << 10;
+const SMALL_GROWTH: u64 = 256 << 10;
+
 /// Whether a write is subject to the quota.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum WriteKind {
     Insert,
+    /// An insertion of one small entry with a single statement, which SQLite undoes by itself if it fails.
+    SmallEntry,
     Delete,
 }
 
 /// A write. It gets the transaction, or the reason why there is none.
-type Write = Box<dyn FnOnce(&Catalog, std::result::Result<&Connection, &Error>) -> Reply + Send>;
+type Write = Box<dyn FnOnce(std::result::Result<&mut Batch<'_>, &Error>) -> Reply + Send>;
 
-/// Answers the caller of a write. It gets the error of the commit, if there was one.
-type Reply = Box<dyn FnOnce(Option<&Error>)>;
+/// Answers the caller of a write.
+struct Reply {
+    caller: Handle,
+    send: SendReply,
+}
+
+/// Gets the error of the commit, if there was one.
+type SendReply = Box<dyn FnOnce(Option<&Error>) + Send>;
+
+/// The transaction that several writes share.
+struct Batch<'a> {
+    open: &'a Connection,
+    quota: &'a Quota,
+    /// Bytes by which the file can grow without reaching the quota, or fewer.
+    room: u64,
+}
 
 #[derive(Default)]
 struct Queue {
@@ -97,12 +118,14 @@ impl Catalog {
     ) -> Result<T> {
         let (sender, receiver) = oneshot::channel();
         let slot = Arc::clone(&self.queue_slots).acquire_owned().await.map_err(write_failed)?;
-        let write: Write = Box::new(move |catalog, transaction| {
-            let result = transaction.map_err(write_failed).and_then(|open| catalog.apply(open, kind, change));
-            Box::new(move |error| {
+        let caller = Handle::current();
+        let write: Write = Box::new(move |batch| {
+            let result = batch.map_err(write_failed).and_then(|batch| batch.apply(kind, change));
+            let send = Box::new(move |error: Option<&Error>| {
                 drop(sender.send(error.map_or(result, |error| Err(write_failed(error)))));
                 drop(slot);
-            })
+            });
+            Reply { caller, send }
         });
 
         let has_thread = {
@@ -144,8 +167,9 @@ impl Catalog {
             let mut replies = Vec::new();
             let committed = self.transaction(|transaction| {
                 remove_expired(transaction)?;
+                let mut batch = Batch { open: transaction, quota: &self.quota, room: self.quota.room() };
                 for write in writes.by_ref() {
-                    replies.push(write(self, Ok(transaction)));
+                    replies.push(write(Ok(&mut batch)));
                     // After some errors SQLite rolls back the whole transaction.
                     if transaction.is_autocommit() {
                         return Err(write_failed("the volume is full or has failed, or memory is exhausted"));
@@ -155,23 +179,41 @@ impl Catalog {
             });
 
             if let Err(error) = &committed {
-                replies.extend(writes.map(|write| write(self, Err(error))));
+                replies.extend(writes.map(|write| write(Err(error))));
             }
-            for reply in replies {
-                reply(committed.as_ref().err());
-            }
+            send_replies(replies, committed.err());
         }
     }
+}
 
-    /// Makes one change in a transaction, and undoes it if it fails or exceeds the quota.
-    fn apply<T>(&self, open: &Connection, kind: WriteKind, change: impl FnOnce(&Connection) -> Result<T>) -> Result<T> {
+/// Answers the callers from a task of their own runtime, which then sends their responses together.
+fn send_replies(mut replies: Vec<Reply>, error: Option<Error>) {
+    let error = error.map(Arc::new);
+    while let Some(caller) = replies.first().map(|reply| reply.caller.clone()) {
+        let own: Vec<Reply> = replies.extract_if(.., |reply| reply.caller.id() == caller.id()).collect();
+        let error = error.clone();
+        caller.spawn(async move { own.into_iter().for_each(|reply| (reply.send)(error.as_deref())) });
+    }
+}
+
+impl Batch<'_> {
+    /// Makes one change, and undoes it if it fails or exceeds the quota.
+    fn apply<T>(&mut self, kind: WriteKind, change: impl FnOnce(&Connection) -> Result<T>) -> Result<T> {
+        let open = self.open;
+        // Measuring the file and opening a savepoint cost more than such a write.
+        if kind == WriteKind::SmallEntry && self.room >= SMALL_GROWTH {
+            self.room -= SMALL_GROWTH;
+            return change(open);
+        }
+
+        self.room = 0;
         let before = used(open)?;
         execute(open, "SAVEPOINT change")?;
 
         let result = change(open).and_then(|value| {
             let after = used(open)?;
             let exceeds = after > before && after > self.quota.available_to(&Part::Catalog);
-            if exceeds && kind == WriteKind::Insert { Err(Error::QuotaExceeded) } else { Ok(value) }
+            if exceeds && kind != WriteKind::Delete { Err(Error::QuotaExceeded) } else { Ok(value) }
         });
 
         let undone = if result.is_ok() { Ok(()) } else { execute(open, "ROLLBACK TO change") };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use rusqlite::{Connection, OptionalExtension};
 
-use super::catalog::{Catalog, WriteKind};
+use super::catalog::{Catalog, SMALL_VALUE, WriteKind};
 use super::{OrFailed, check_length, now};
 use crate::key_value::{Entry, KeyPage, KeyValueStore, MAX_KEY, MAX_VALUE, PAGE_SIZE, Precondition};
 use crate::{Error, Result};
@@ -41,14 +41,16 @@ impl Bucket {
         self.catalog.read(move |connection| find(connection, &label, &key, max_length).or_failed()).await
     }
 
-    /// Makes a change, which gets the transaction, the label and the key.
+    /// Writes a value of at most `length` bytes with one statement. `change` gets the transaction, the label and the key.
     async fn change<T: Send + 'static>(
         &self,
         key: &str,
+        length: usize,
         change: impl FnOnce(&Connection, &str, &str) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let (label, key) = (Arc::clone(&self.label), key.to_owned());
-        self.catalog.write(WriteKind::Insert, move |transaction| change(transaction, &label, &key)).await
+        let kind = if length <= SMALL_VALUE { WriteKind::SmallEntry } else { WriteKind::Insert };
+        self.catalog.write(kind, move |transaction| change(transaction, &label, &key)).await
     }
 }
 
@@ -64,11 +66,11 @@ impl KeyValueStore for Bucket {
     }
 
     async fn set(&self, key: &str, value: Vec<u8>, ttl: Option<Duration>) -> Result<()> {
-        self.change(key, move |transaction, label, key| put(transaction, label, key, &value, ttl)).await
+        self.change(key, value.len(), move |transaction, label, key| put(transaction, label, key, &value, ttl)).await
     }
 
     async fn set_if(&self, key: &str, value: Vec<u8>, ttl: Option<Duration>, condition: Precondition) -> Result<bool> {
-        self.change(key, move |transaction, label, key| {
+        self.change(key, value.len(), move |transaction, label, key| {
             let current = find(transaction, label, key, 0).or_failed()?;
             if condition != current.map_or(Precondition::Absent, |found| Precondition::Version(found.0.to_string())) {
                 return Ok(false);
@@ -92,7 +94,7 @@ impl KeyValueStore for Bucket {
     }
 
     async fn increment(&self, key: &str, delta: i64) -> Result<i64> {
-        self.change(key, move |transaction, label, key| {
+        self.change(key, SMALL_VALUE, move |transaction, label, key| {
             let invalid = |reason: &str| Error::InvalidArgument(format!("cannot increment {key:?}: {reason}"));
             let found = find(transaction, label, key, MAX_INLINE_VALUE).or_failed()?;
             let number = |value: Vec<u8>| String::from_utf8(value).ok()?.parse::<i64>().ok();

@@ -44,6 +44,11 @@ impl Quota {
         lock(&self.0).parts.values().sum()
     }
 
+    /// Returns the bytes that no part uses.
+    pub(super) fn room(&self) -> u64 {
+        self.limit().saturating_sub(self.used())
+    }
+
     pub(super) fn set_limit(&self, limit: u64) {
         lock(&self.0).limit = limit;
     }
