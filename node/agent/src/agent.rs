@@ -428,7 +428,7 @@ async fn connect_api(
 ) -> Result<(FailoverConnector, Client, ClientCredentials), StartError> {
     let server = parse_kubeconfig(&config.kubeconfig).await?;
     let failover = FailoverConnector::open(&server.cluster_url, &config.dir, seam.clone());
-    let (client, credentials) = failover.client(server).map_err(kubeconfig_error)?;
+    let (client, credentials) = failover.client(&server).map_err(kubeconfig_error)?;
     CertificateLifetimes::register(seam, config);
     Ok((failover, client, credentials))
 }
@@ -496,7 +496,7 @@ impl RunningAgent {
                 return Ok(());
             }
 
-            client.replace(parse_kubeconfig(credentials.kubeconfig).await?).map_err(kubeconfig_error)?;
+            client.replace(&parse_kubeconfig(credentials.kubeconfig).await?).map_err(kubeconfig_error)?;
             endpoint.replace(credentials, self.context.seam.now())?;
             renewal.set_own(credentials.user_cas);
             Ok(())

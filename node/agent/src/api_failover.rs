@@ -16,15 +16,17 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::Uri;
+use hyper_rustls::{FixedServerNameResolver, HttpsConnector};
 use hyper_util::client::legacy::Client as Http;
 use hyper_util::client::legacy::ResponseFuture;
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::client::retry::RetryPolicy;
-use kube::client::{Body, ClientBuilder, ConfigExt};
+use kube::client::{Body, ClientBuilder, ConfigExt, RustlsTlsError};
 use kube::{Client, Config};
 use parking_lot::{Mutex, MutexGuard};
+use rustls_pki_types::ServerName;
 use seam::Seam;
 use serde::{Deserialize, Serialize};
 use service_proxy::ServiceWatch;
@@ -88,7 +90,7 @@ impl std::fmt::Debug for ClientCredentials {
 }
 
 impl ClientCredentials {
-    pub(crate) fn replace(&self, config: Config) -> Result<(), kube::Error> {
+    pub(crate) fn replace(&self, config: &Config) -> Result<(), kube::Error> {
         self.transport.send_replace(self.connector.transport(config)?);
         Ok(())
     }
@@ -121,6 +123,10 @@ fn api_members<'a>(slices: impl Iterator<Item = &'a EndpointSlice>, near: bool) 
     members
 }
 
+fn is_watch(uri: &Uri) -> bool {
+    uri.query().is_some_and(|query| query.split('&').any(|parameter| parameter == "watch=true"))
+}
+
 impl FailoverConnector {
     /// Starts with the kubeconfig's server, and the stored members.
     pub(crate) fn open(server: &Uri, dir: &Path, seam: Seam) -> Self {
@@ -132,7 +138,7 @@ impl FailoverConnector {
     }
 
     /// A client that connects through this connector.
-    pub(crate) fn client(&self, config: Config) -> Result<(Client, ClientCredentials), kube::Error> {
+    pub(crate) fn client(&self, config: &Config) -> Result<(Client, ClientCredentials), kube::Error> {
         let (namespace, base_uri) = (config.default_namespace.clone(), config.base_uri_layer());
         let (transport, current) = watch::channel(self.transport(config)?);
         let recorder = RequestRecorder::new(&self.seam);
@@ -145,11 +151,19 @@ impl FailoverConnector {
         Ok((client, ClientCredentials { connector: self.clone(), transport }))
     }
 
-    fn transport(&self, mut config: Config) -> Result<Transport, kube::Error> {
-        config.tls_server_name = Some(SERVER_NAME.to_owned());
-        let connector = config.rustls_https_connector_with_connector(self.clone())?;
-        let http = Http::builder(TokioExecutor::new()).build::<_, Body>(connector);
-        Ok(Arc::new(move |request| http.request(request)))
+    /// Requests share one HTTP/2 connection, so a burst of them needs no TLS handshakes. Each watch has a connection of its
+    /// own, because a server allows only so many streams on one.
+    fn transport(&self, config: &Config) -> Result<Transport, kube::Error> {
+        let name = ServerName::try_from(SERVER_NAME).map_err(RustlsTlsError::InvalidServerName);
+        let name = Arc::new(FixedServerNameResolver::new(name.map_err(kube::Error::RustlsTls)?));
+        let tls = config.rustls_client_config()?;
+        let [requests, watches] = [(true, "h2"), (false, "http/1.1")].map(|(is_http2, protocol)| {
+            let mut tls = tls.clone();
+            tls.alpn_protocols = vec![protocol.into()];
+            let connector = HttpsConnector::new(self.clone(), tls, false, Arc::clone(&name) as _);
+            Http::builder(TokioExecutor::new()).http2_only(is_http2).build::<_, Body>(connector)
+        });
+        Ok(Arc::new(move |request| if is_watch(request.uri()) { &watches } else { &requests }.request(request)))
     }
 
     /// Address of the member in the kubeconfig, unless a name stands for it.

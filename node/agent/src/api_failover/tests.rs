@@ -97,7 +97,7 @@ async fn the_error_of_a_request_names_its_cause() {
     config.root_cert = Some(vec![rcgen::generate_simple_self_signed([]).unwrap().cert.der().to_vec()]);
     let _port = gone.stop().await;
 
-    let error = connector.client(config).unwrap().0.apiserver_version().await.unwrap_err().to_string();
+    let error = connector.client(&config).unwrap().0.apiserver_version().await.unwrap_err().to_string();
     assert!(error.contains("client error (Connect): connect to 127.0.0.1:"), "{error}");
 }
 
