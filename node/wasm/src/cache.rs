@@ -9,6 +9,7 @@ mod cleanup;
 mod fingerprint;
 mod incremental;
 mod signature;
+mod templates;
 mod transfer;
 
 use std::collections::HashMap;
@@ -196,6 +197,22 @@ impl Cache {
         if let Some(file) = self.get(digest) {
             return Ok(file);
         }
+        if !matches!(method, Method::Baseline)
+            && let Some(file) = self.compile_from_template(exe, wasm, digest, limits, method)?
+        {
+            return Ok(file);
+        }
+        self.compile_whole(exe, wasm, digest, limits, method)
+    }
+
+    fn compile_whole(
+        &self,
+        exe: &Path,
+        wasm: &Path,
+        digest: Digest,
+        limits: CompileLimits,
+        method: Method<'_>,
+    ) -> Result<File, CacheError> {
         let output = self.scratch();
         let compiled = compile_with(exe, wasm, &output, limits, method).map_err(CacheError::from);
         let result = compiled.and_then(|()| self.insert(digest, &output));

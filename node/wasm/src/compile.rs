@@ -10,6 +10,7 @@ mod functions;
 mod imports;
 mod limits;
 mod process_limits;
+pub(crate) mod snapshot;
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -38,6 +39,9 @@ const MAX_DIAGNOSTICS: usize = 16 * 1024;
 /// Argument of the child, after its limits, that selects the baseline compiler.
 const BASELINE_ARGUMENT: &str = "--baseline";
 
+/// Argument in the same place that makes the child separate a snapshot instead of compiling.
+const SEPARATE_ARGUMENT: &str = "--separate";
+
 /// Interval at which a running compilation checks whether it was cancelled.
 const CANCEL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -52,6 +56,8 @@ pub(crate) enum Method<'a> {
     Incremental(FunctionFiles<'a>),
     /// The baseline compiler.
     Baseline,
+    /// No compiler: the output is the artifact's [template and memory](snapshot), or empty.
+    Separate,
 }
 
 impl<'a> Method<'a> {
@@ -66,6 +72,7 @@ impl<'a> Method<'a> {
                 std::iter::once(files.next).chain(files.previous).map(Path::as_os_str).collect()
             }
             Self::Baseline => vec![OsStr::new(BASELINE_ARGUMENT)],
+            Self::Separate => vec![OsStr::new(SEPARATE_ARGUMENT)],
         }
     }
 }

@@ -6,11 +6,12 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use super::templates::LINK_EXTENSION;
 use super::{Cache, CacheError, Digest, SCRATCH, io_at};
 
 /// Kind of a file in the cache's directory, by its name.
 enum Entry<'a> {
-    /// Compiled code or its MAC.
+    /// Compiled code, its MAC, or the name of its template.
     Code { digest: &'a str, fingerprint: &'a str },
     /// Unfinished file of a process.
     Scratch { process: &'a str },
@@ -23,8 +24,8 @@ impl<'a> Entry<'a> {
         if let Some((process, _)) = name.strip_prefix(SCRATCH).and_then(|rest| rest.split_once('-')) {
             return Self::Scratch { process };
         }
-        let code = name.strip_suffix(".cwasm").or_else(|| name.strip_suffix(".mac"));
-        match code.and_then(|code| code.split_once('-')) {
+        let code = name.rsplit_once('.').filter(|(_, extension)| ["cwasm", "mac", LINK_EXTENSION].contains(extension));
+        match code.and_then(|(code, _)| code.split_once('-')) {
             Some((digest, fingerprint)) => Self::Code { digest, fingerprint },
             None => Self::Other,
         }
@@ -46,12 +47,13 @@ impl Cache {
         self.path(digest).exists()
     }
 
-    /// Removes the code of all other artifacts, code for another release or processor, and unfinished files of
+    /// Removes the code of all other artifacts and of their templates, code for another release or processor, and unfinished files of
     /// processes that have ended. Running workers keep their code. Returns the bytes freed.
     ///
     /// # Errors
     /// The directory cannot be read, or a file cannot be removed.
     pub fn retain(&self, digests: &HashSet<Digest>) -> Result<u64, CacheError> {
+        let digests: HashSet<Digest> = digests.iter().copied().chain(self.templates_of(digests)).collect();
         self.open.lock().retain(|digest, _| digests.contains(digest));
         let digests: HashSet<String> = digests.iter().map(|digest| format!("{digest:x}")).collect();
         self.remove_files(|entry| match entry {

@@ -25,6 +25,10 @@ impl Cache {
             return Ok(file);
         }
 
+        if let Some(file) = self.compile_from_template(exe, wasm, digest, limits, Method::Full)? {
+            return Ok(file);
+        }
+
         // Functions are stored and authenticated like code. This text is not Wasm, so no artifact has its digest.
         let key = Digest::of(format!("functions of {program}").as_bytes());
         let previous = self.get(key).map(|_verified| self.path(key));

@@ -15,7 +15,8 @@ use wasmtime::Engine;
 use super::abi::precompile;
 use super::functions::FunctionCache;
 use super::process_limits::Limits;
-use super::{BASELINE_ARGUMENT, features};
+use super::snapshot::Separated;
+use super::{BASELINE_ARGUMENT, SEPARATE_ARGUMENT, features};
 use crate::componentize::{componentize, is_module};
 use crate::engine::{Compiler, EngineKind, config_for};
 use crate::inspect::inspect;
@@ -38,7 +39,7 @@ struct Incremental {
     output: File,
 }
 
-/// Main function of the role. The arguments after the role's name are [`Limits`]. `--baseline` can follow. For an
+/// Main function of the role. The arguments after the role's name are [`Limits`]. `--baseline` or `--separate` can follow. For an
 /// incremental compilation, the paths of the next and, if there are any, the previous functions follow.
 ///
 /// Returns the exit code, from which the parent learns the kind of a failure.
@@ -47,6 +48,9 @@ pub fn child_main() -> i32 {
     let (limits, compiler, incremental) = match prepare() {
         Ok(prepared) => prepared,
         Err(reason) => return fail_with(UNPREPARED, &reason),
+    };
+    let Some(compiler) = compiler else {
+        return separate_stdin(&limits).map_or_else(|error| fail_with(1, &error.to_string()), |()| 0);
     };
     let mut bytes = Vec::new();
     if let Err(reason) = compile_stdin(&mut bytes, &limits, compiler, incremental.as_ref()) {
@@ -64,13 +68,14 @@ pub fn child_main() -> i32 {
     }
 }
 
-/// Opens the files that the arguments name, and confines this process.
-fn prepare() -> Result<(Limits, Compiler, Option<Incremental>), String> {
+/// Opens the files that the arguments name, and confines this process. There is no compiler for `--separate`.
+fn prepare() -> Result<(Limits, Option<Compiler>, Option<Incremental>), String> {
     let mut arguments = std::env::args_os().skip(2).peekable();
     let numbers: Vec<String> = arguments.by_ref().take(LIMIT_ARGUMENTS).flat_map(OsString::into_string).collect();
     let limits = Limits::from_args(&numbers).ok_or("expected the compiler's limits as numbers")?;
     let is_baseline = arguments.next_if(|argument| argument == BASELINE_ARGUMENT).is_some();
     let compiler = if is_baseline { Compiler::Baseline } else { Compiler::Optimizing };
+    let compiler = arguments.next_if(|argument| argument == SEPARATE_ARGUMENT).is_none().then_some(compiler);
 
     let mut incremental = None;
     if let Some(next) = arguments.next() {
@@ -86,6 +91,14 @@ fn prepare() -> Result<(Limits, Compiler, Option<Incremental>), String> {
 
 fn confine(limits: &Limits) -> Result<(), ConfinementError> {
     limits.confine(&Policy::isolated(&Filter::compile(&compiler_profile())?.keeping_speculation()))
+}
+
+/// Writes the template and the memory of the artifact on standard input to standard output, if it has them.
+fn separate_stdin(limits: &Limits) -> std::io::Result<()> {
+    let mut bytes = Vec::new();
+    std::io::stdin().lock().take(limits.input).read_to_end(&mut bytes)?;
+    let mut output = std::io::stdout().lock();
+    output.write_all(&Separated::of(&bytes).map_or_default(Separated::encode)).and_then(|()| output.flush())
 }
 
 /// Reads standard input into `bytes`, and compiles it to standard output.

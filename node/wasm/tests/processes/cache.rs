@@ -163,3 +163,57 @@ pub(crate) fn shrinking_removes_the_oldest_code() {
     env.cache.shrink_to(total - 1).unwrap();
     assert_eq!([new, old].map(|digest| env.cache.get(digest).is_some()), [true, false]);
 }
+
+/// Returns a pre-initialized command that succeeds if its memory has `expected` at an offset, and `stored` there.
+fn snapshot(pages: u32, stored: u8, expected: u8) -> Vec<u8> {
+    let (padding, offset) = ("x".repeat(1 << 20), (pages << 16) - 1);
+    wat::parse_str(format!(
+        r#"(component
+            (core module $program
+                (memory (export "memory") {pages})
+                (data (i32.const 100) "{padding}")
+                (data (i32.const 0) "\{expected:02x}")
+                (data (i32.const 4) "\{:02x}\{:02x}\{:02x}")
+                (data (i32.const {offset}) "\{stored:02x}")
+                (func (export "wizer.resume"))
+                (func (export "run") (result i32)
+                    (i32.or
+                        (i32.ne (i32.load8_u (i32.const 0)) (i32.load8_u (i32.load (i32.const 4))))
+                        (i32.ne (i32.load (i32.const 8)) (i32.const 0)))))
+            (core instance $program (instantiate $program))
+            (func $run (result (result)) (canon lift (core func $program "run")))
+            (instance $cli (export "run" (func $run)))
+            (export "wasi:cli/run@0.2.0" (instance $cli)))"#,
+        offset & 255,
+        (offset >> 8) & 255,
+        offset >> 16,
+    ))
+    .unwrap()
+}
+
+pub(crate) fn snapshots_share_their_code_and_keep_their_own_memories() {
+    let env = TestEnv::new();
+    let (path, directory) = (env.dir.path().join("snapshot.wasm"), env.dir.path().join("cache"));
+    let files = |extension: &str| {
+        let paths = fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path());
+        paths.filter(|path| path.extension().is_some_and(|it| it == extension)).count()
+    };
+
+    let mut digests = Vec::new();
+    for (pages, stored, expected, code) in [(20, 1, 1, 0), (20, 2, 2, 0), (31, 3, 3, 0), (31, 3, 4, 1)] {
+        let bytes = snapshot(pages, stored, expected);
+        fs::write(&path, &bytes).unwrap();
+        let digest = *digests.push_mut(Digest::of(&bytes));
+        let compiled = env.cache.get_or_compile(&exe(), &path, digest, CompileLimits::default()).unwrap();
+        assert_eq!(files("cwasm"), digests.len() + 1, "all have one template");
+
+        let artifact = wasm::inspect(&bytes).unwrap();
+        let spec = wasm::WorkerSpec::without_grants(artifact.form, artifact.entry, "snapshot");
+        assert_eq!(crate::worker::Worker::start(&spec, compiled).wait_exit().exit.code, code, "{pages} pages");
+    }
+
+    env.cache.retain(&[digests[0]].into()).unwrap();
+    assert_eq!((files("cwasm"), files("template")), (2, 1));
+    env.cache.retain(&[].into()).unwrap();
+    assert_eq!((files("cwasm"), files("template")), (0, 0));
+}

@@ -175,6 +175,7 @@ fn compiler_trials() -> Vec<Trial> {
         compile::oversized_artifacts_are_rejected,
         compile::compiler_is_confined,
         cache::compiled_code_survives_restart,
+        cache::snapshots_share_their_code_and_keep_their_own_memories,
         cache::modified_code_is_compiled_again,
         cache::code_of_another_artifact_or_node_is_rejected,
         cache::key_is_private_and_persistent,
