@@ -7,16 +7,17 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use filter_protocol::{ExchangeError, IncomingBody};
 use http::StatusCode;
 use http_body::{Body, Frame, SizeHint};
+use http_channel::{ExchangeError, IncomingBody};
+use http_util::unread_body::DiscardedBody;
 use hyper::body::Incoming;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::access_log::{self, Entry};
 use crate::backend::{Backend, Endpoint};
+use crate::channel::WorkerBody;
 use crate::deadline::Deadline;
-use crate::filter::FilteredBody;
 use crate::mirror::{CopiedBody, PartSender};
 use crate::rate_limit::Permit;
 use crate::rule::Rule;
@@ -41,9 +42,9 @@ pub(crate) enum BodyError {
     /// The request from which the body is copied has failed, or was faster.
     #[error("the copy of the body is not complete")]
     Incomplete,
-    /// A filter has not completed the body.
+    /// A Wasm worker has not completed the body.
     #[error(transparent)]
-    Filter(#[from] ExchangeError),
+    Worker(#[from] ExchangeError),
     /// A filter has declared another length.
     #[error("the body does not have its declared length")]
     WrongLength,
@@ -95,14 +96,14 @@ impl Progress {
 /// The origin of a request's body.
 #[derive(Debug)]
 enum Source {
-    Client(Incoming),
+    Client(DiscardedBody),
     Copy(CopiedBody),
     /// A response on its way through a filter.
     Response(Box<ResponseBody>),
-    Filter(IncomingBody<RequestBody>),
+    Worker(IncomingBody<RequestBody>),
 }
 
-/// The body of a request, or of any message to or from a filter. The default is empty.
+/// The body of a request, or of any message to or from a Wasm worker. The default is empty.
 #[derive(Debug, Default)]
 pub(crate) struct RequestBody {
     source: Option<Source>,
@@ -119,7 +120,7 @@ pub(crate) struct RequestBody {
 
 impl RequestBody {
     /// Passes on a body of at most `max` bytes.
-    pub(crate) fn new(inner: Incoming, max: Option<u64>) -> Self {
+    pub(crate) fn new(inner: DiscardedBody, max: Option<u64>) -> Self {
         if inner.is_end_stream() {
             return Self::default();
         }
@@ -128,7 +129,7 @@ impl RequestBody {
     }
 
     /// Passes on the body of a client within the restrictions of a rule.
-    pub(crate) fn of_client(inner: Incoming, rule: &Arc<Rule>) -> Self {
+    pub(crate) fn of_client(inner: DiscardedBody, rule: &Arc<Rule>) -> Self {
         Self { rule: (!inner.is_end_stream()).then(|| Arc::clone(rule)), ..Self::new(inner, rule.body_max) }
     }
 
@@ -140,9 +141,9 @@ impl RequestBody {
         Self { source: Some(Source::Response(Box::new(body))), progress: Some(Arc::default()), ..Self::default() }
     }
 
-    /// Passes on a body of at most `max` bytes that a filter writes.
-    pub(crate) fn of_filter(body: IncomingBody<Self>, max: Option<u64>) -> Self {
-        Self { source: Some(Source::Filter(body)), left: max, progress: Some(Arc::default()), ..Self::default() }
+    /// Passes on a body of at most `max` bytes that a Wasm worker writes.
+    pub(crate) fn of_worker(body: IncomingBody<Self>, max: Option<u64>) -> Self {
+        Self { source: Some(Source::Worker(body)), left: max, progress: Some(Arc::default()), ..Self::default() }
     }
 
     /// Makes the body fail unless it has this length; `None` if it is known to have another.
@@ -200,7 +201,7 @@ impl Body for RequestBody {
             }
             Some(Source::Copy(body)) => ready!(body.poll(context)).transpose()?,
             Some(Source::Response(body)) => ready!(Pin::new(&mut **body).poll_frame(context)).transpose()?,
-            Some(Source::Filter(body)) => ready!(Pin::new(body).poll_frame(context)).transpose()?,
+            Some(Source::Worker(body)) => ready!(Pin::new(body).poll_frame(context)).transpose()?,
         };
         if let (Some(rule), Some(trailers)) = (&this.rule, frame.as_mut().and_then(Frame::trailers_mut)) {
             rule.remove_forged_trailers(trailers);
@@ -238,7 +239,7 @@ impl Body for RequestBody {
             Some(Source::Client(body)) => body.is_end_stream(),
             Some(Source::Copy(body)) => body.is_end_stream(),
             Some(Source::Response(body)) => body.is_end_stream(),
-            Some(Source::Filter(body)) => body.is_end_stream(),
+            Some(Source::Worker(body)) => body.is_end_stream(),
         }
     }
 
@@ -251,7 +252,7 @@ impl Body for RequestBody {
             Some(Source::Client(body)) => body.size_hint(),
             Some(Source::Copy(body)) => body.size_hint(),
             Some(Source::Response(body)) => body.size_hint(),
-            Some(Source::Filter(body)) => body.size_hint(),
+            Some(Source::Worker(body)) => body.size_hint(),
         }
     }
 }
@@ -322,12 +323,12 @@ impl Drop for ActiveRequest {
     reason = "most responses are the large one, and a box would cost each an allocation"
 )]
 pub(crate) enum ResponseBody {
-    /// From the proxy itself.
+    /// One that the proxy has as a whole.
     Own(Option<Bytes>),
     /// From an endpoint.
     Endpoint(EndpointBody),
-    /// From a filter.
-    Filtered(Box<FilteredBody>),
+    /// From a filter, or over a channel.
+    Worker(Box<WorkerBody>),
 }
 
 /// The body of an endpoint's response.
@@ -387,7 +388,7 @@ impl Body for ResponseBody {
         match self.get_mut() {
             Self::Own(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
             Self::Endpoint(body) => body.poll(context),
-            Self::Filtered(body) => body.poll(context),
+            Self::Worker(body) => body.poll(context),
         }
     }
 
@@ -395,7 +396,7 @@ impl Body for ResponseBody {
         match self {
             Self::Own(text) => text.is_none(),
             Self::Endpoint(body) => body.inner.is_end_stream(),
-            Self::Filtered(body) => body.inner.is_end_stream(),
+            Self::Worker(body) => body.inner.is_end_stream(),
         }
     }
 
@@ -403,7 +404,7 @@ impl Body for ResponseBody {
         match self {
             Self::Own(text) => SizeHint::with_exact(text.as_ref().map_or(0, |text| text.len() as u64)),
             Self::Endpoint(body) => body.inner.size_hint(),
-            Self::Filtered(body) => body.inner.size_hint(),
+            Self::Worker(body) => body.inner.size_hint(),
         }
     }
 }

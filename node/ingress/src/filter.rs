@@ -1,10 +1,9 @@
-//! Passes requests through the HTTP filters of their rule. [`filter_protocol`] describes the messages.
+//! Passes requests through the HTTP filters of their rule. [`http_channel`] describes the messages.
 //!
 //! Only a filter's own call leads on to the next filter or to the backend, so every failure refuses the request.
 
 mod connections;
 mod exchange;
-mod response;
 
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -13,15 +12,16 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use api::ingress::filters::{self, FilterSettings};
-use filter_protocol::handshake::Audience;
-use filter_protocol::{CALLS_MAX, Head, SETTINGS};
 use http::header::{CONNECTION, HOST, TE, UPGRADE};
 use http::request::Parts;
 use http::uri::{PathAndQuery, Scheme};
 use http::{Extensions, HeaderValue, Response, StatusCode, Uri};
+use http_channel::handshake::Audience;
+use http_channel::{CALLS_MAX, Head, SETTINGS};
 
 use crate::backend::{Backend, Services};
 use crate::body::{ActiveRequest, RequestBody, ResponseBody};
+use crate::channel::WorkerResponse;
 use crate::deadline::NO_LIMIT;
 use crate::decision::OwnResponse;
 use crate::forward::{ATTEMPTS_MAX, Forwarding, Unanswered, timed_out, unavailable};
@@ -29,8 +29,6 @@ use crate::headers;
 use crate::server::own_response;
 pub(crate) use connections::FilterConnections;
 use connections::{Link, SharedLink};
-use response::FilterResponse;
-pub(crate) use response::FilteredBody;
 
 const NOT_A_FILTER: &str = "its pod does not run a component of the wasi:http middleware world";
 const CLOSED: &str = "its pod has closed the connection";
@@ -146,7 +144,12 @@ impl Chain<'_> {
 
         Box::pin(async move {
             match self.ask_filter(filter, rest, &Head::Request(head), body, &mut active).await {
-                Ok(answer) => Ok(answer.into_response(active, self.forwarding.rule.timeouts.read)),
+                Ok(answer) => {
+                    if answer.exchange.is_none() {
+                        active.release();
+                    }
+                    Ok(answer.into_response(active, self.forwarding.rule.timeouts.read))
+                }
                 Err((status, text)) => {
                     active.status = status;
                     drop(active);
@@ -164,7 +167,7 @@ impl Chain<'_> {
         head: &Head,
         mut body: RequestBody,
         active: &mut ActiveRequest,
-    ) -> Result<FilterResponse, Unanswered> {
+    ) -> Result<WorkerResponse, Unanswered> {
         let (mut tried, mut cause, mut was_lost) = (Vec::<SocketAddr>::new(), None, false);
         while let Some(endpoint) = filter.choose(&tried).filter(|_| tried.len() < ATTEMPTS_MAX) {
             active.assign(filter, endpoint);
@@ -202,7 +205,7 @@ impl Chain<'_> {
 
 impl FilterRequest<'_> {
     /// Runs the exchange with one endpoint.
-    async fn attempt(&self, address: SocketAddr, body: RequestBody) -> Result<FilterResponse, FilterFailure> {
+    async fn attempt(&self, address: SocketAddr, body: RequestBody) -> Result<WorkerResponse, FilterFailure> {
         let connections = &self.chain.forwarding.upstreams.filters;
         let audience = Audience { namespace: &self.filter.service.0, address };
         let shared = connections.link(audience, Instant::now());

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 use api::ingress::annotations::{BackendProtocol, CookieAffinity, Timeouts};
-use filter_protocol::handshake;
 use http::header::{CONNECTION, HOST, SET_COOKIE, TRANSFER_ENCODING, UPGRADE};
 use http::request::Parts;
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, Version};
 use http_body::Body;
+use http_channel::handshake;
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
@@ -20,6 +20,7 @@ use tokio_util::io::InspectWriter;
 
 use crate::backend::{Backend, random_below};
 use crate::body::{ActiveRequest, EndpointBody, Progress, RequestBody, ResponseBody};
+use crate::channel::{self, ChannelReply};
 use crate::deadline::Deadline;
 use crate::forward_auth::Approval;
 use crate::headers::{self, Client};
@@ -72,6 +73,12 @@ pub(crate) struct Reply {
     pub deadline: Deadline,
 }
 
+/// The response of an endpoint in either protocol.
+enum AnyReply {
+    Http(Reply),
+    Channel(ChannelReply),
+}
+
 impl Forwarding<'_> {
     /// Passes a request on. `path` is its path for the backend, if it changes.
     pub(crate) async fn run(
@@ -115,9 +122,12 @@ impl Forwarding<'_> {
                 return Err((active.status, text));
             };
             active.assign(backend, endpoint);
-            match self.attempt(endpoint.address, backend, request).await {
+            match self.attempt_any(endpoint.address, backend, request).await {
                 Ok(reply) => {
-                    let mut response = respond(reply, active, client_upgrade);
+                    let mut response = match reply {
+                        AnyReply::Http(reply) => respond(reply, active, client_upgrade),
+                        AnyReply::Channel(reply) => reply.into_response(active, self),
+                    };
                     let headers = response.headers_mut();
                     rule.response_headers.apply(headers);
                     reference.response_headers.apply(headers);
@@ -191,6 +201,30 @@ impl Forwarding<'_> {
             client_upgrade = parts.extensions.remove::<OnUpgrade>();
         }
         (Request::from_parts(parts, body), client_upgrade)
+    }
+
+    /// Sends a request over the channel of an endpoint, or else with HTTP.
+    async fn attempt_any(
+        &self,
+        address: SocketAddr,
+        backend: &Backend,
+        mut request: Request<RequestBody>,
+    ) -> Result<AnyReply, Failure> {
+        let channels = &self.upstreams.channels;
+        if let Some(exchange) = channels.begin(address, backend, &request) {
+            let copy = repeatable_copy(&request);
+            match (channel::send(self, exchange, request).await, copy) {
+                (Ok(reply), _) => return Ok(AnyReply::Channel(reply)),
+                (Err((StatusCode::BAD_GATEWAY, _)), Some(copy)) => request = copy,
+                (Err(failure), _) => return Err(failure.into()),
+            }
+        }
+
+        let mut reply = self.attempt(address, backend, request).await?;
+        if handshake::take_offer(reply.response.headers_mut(), || reply.lease.connection.local_port) {
+            channels.open(address, backend);
+        }
+        Ok(AnyReply::Http(reply))
     }
 
     /// Sends a request to an endpoint, over a new connection if the open one has been closed.

@@ -20,6 +20,7 @@ mod rewrite;
 mod snippet_headers;
 mod rule;
 mod canary;
+mod channel;
 mod cors;
 mod backend;
 mod listener;

@@ -10,8 +10,8 @@ use std::thread;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use filter_protocol::handshake::{InvalidKey, ProxyKey};
 use futures::future::BoxFuture;
+use http_channel::handshake::{InvalidKey, ProxyKey};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::socket::{self, AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, setsockopt, sockopt};
@@ -26,9 +26,10 @@ use crate::drain::{Drain, DrainGuard};
 use crate::filter::FilterConnections;
 use crate::quota::{Quota, Slot, client_network};
 use crate::rate_limit::RateLimiter;
-use crate::server::{Port, Server, http_config, tls_config};
+use crate::server::{DISCARDS_MAX, Port, Server, http_config, tls_config};
 use crate::table::Tables;
 use crate::upstream::{IDLE_CHECK, Upstreams};
+use http_util::unread_body::Discards;
 
 /// Maximum number of connections and HTTP/2 streams of clients. One client's share stays below the number of ports from
 /// which Linux connects to an endpoint.
@@ -144,6 +145,7 @@ impl Proxy {
                 activity: activity.clone(),
                 access_log: Arc::clone(&access_log),
                 drain: Arc::clone(&drain),
+                discards: Discards::new(DISCARDS_MAX),
             })
         };
         let workers = (0..workers.max(1)).map(start).collect::<io::Result<Vec<_>>>()?.into();

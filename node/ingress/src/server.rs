@@ -11,8 +11,9 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
 use http::uri::PathAndQuery;
 use http::{HeaderValue, Request, Response, StatusCode};
+use http_util::client_socket::{ClientSocket, SocketOptions};
 use http_util::connection::Stream;
-use hyper::body::Incoming;
+use http_util::unread_body::{DiscardedBody, Discards};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioTimer;
 use hyper_util::server::conn::auto;
@@ -63,6 +64,8 @@ const STREAM_WINDOW: u32 = 256 << 10;
 const CONNECTION_WINDOW: u32 = 32 * STREAM_WINDOW;
 /// Bytes of an HTTP/2 response that may wait for the client before no more are taken from the endpoint.
 const SEND_BUFFER_MAX: usize = 64 << 10;
+/// Maximum number of unread uploads that a thread discards at a time, so that their clients get their responses.
+pub(crate) const DISCARDS_MAX: usize = 1024;
 /// Time for the first pod of a Service to start.
 pub(crate) const START_TIME: Duration = Duration::from_secs(60);
 
@@ -90,6 +93,7 @@ pub(crate) struct Server {
     pub activity: Activity,
     pub access_log: Arc<OnceLock<AccessLog>>,
     pub drain: Arc<Drain>,
+    pub discards: Discards,
 }
 
 pub(crate) fn http_config(stall_time: Duration) -> auto::Builder<StreamExecutor> {
@@ -155,13 +159,14 @@ impl Server {
             let has_header = self.tables.load().trusted_proxies.proxy_protocol.contains(address.ip());
             let proxied =
                 if has_header { Box::pin(self.proxied_client(&mut stream, address, &mut slot)).await? } else { None };
+            let (stream, options) = ClientSocket::new(stream);
             if !port.is_https {
-                return self.serve_http(Box::new(stream), client(socket, proxied), slot).await;
+                return self.serve_http(Box::new(stream), options, client(socket, proxied), slot).await;
             }
             // Boxed, because connections without TLS would have its kilobytes, too.
             Box::pin(async {
                 let stream = tokio::time::timeout(HANDSHAKE_TIME, self.handshake(stream, &mut socket)).await??;
-                self.serve_http(Box::new(stream), client(socket, proxied), slot).await
+                self.serve_http(Box::new(stream), options, client(socket, proxied), slot).await
             })
             .await
         };
@@ -189,7 +194,7 @@ impl Server {
     }
 
     /// Runs the TLS handshake with the configuration of the server name's owner, and records the session in `socket`.
-    async fn handshake(&self, stream: TcpStream, socket: &mut Socket) -> std::io::Result<TlsStream<TcpStream>> {
+    async fn handshake(&self, stream: ClientSocket, socket: &mut Socket) -> std::io::Result<TlsStream<ClientSocket>> {
         let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let name = start.client_hello().server_name().unwrap_or_default().trim_end_matches('.').to_ascii_lowercase();
 
@@ -208,6 +213,7 @@ impl Server {
     async fn serve_http(
         self: &Arc<Self>,
         stream: Stream,
+        options: SocketOptions,
         client: Arc<Client>,
         slot: Slot<IpAddr>,
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
@@ -215,7 +221,8 @@ impl Server {
         let service = service_fn(|request| {
             let client = self.tables.load().trusted_proxies.visitor(&client, &request);
             let begun = connection.begin(&request, client.address.ip());
-            let server = Arc::clone(self);
+            options.prepare_response(request.version());
+            let (server, request) = (Arc::clone(self), self.discards.watch(request));
             async move {
                 let version = request.version();
                 let entry = server.access_log.get().map(|log| log.begin(&client, &request));
@@ -256,7 +263,7 @@ impl Server {
         tokio::time::timeout_at(deadline.end_of(Instant::now(), START_TIME).into(), pods).await.ok().flatten()
     }
 
-    async fn respond(&self, client: &Client, request: Request<Incoming>) -> Response<ResponseBody> {
+    async fn respond(&self, client: &Client, request: Request<DiscardedBody>) -> Response<ResponseBody> {
         let (mut parts, body) = request.into_parts();
         // First, so that authentication servers, filters and the backend all get the same path.
         if rewrite::resolve_dots(&mut parts.uri).is_none() {

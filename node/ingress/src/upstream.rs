@@ -27,6 +27,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::backend::Backend;
 use crate::body::{Progress, RequestBody};
+use crate::channel::Channels;
 use crate::credentials::Fingerprint;
 use crate::filter::FilterConnections;
 
@@ -67,6 +68,7 @@ pub(crate) struct Upstreams {
     tls: Arc<ClientConfig>,
     tls_h2: Arc<ClientConfig>,
     pub filters: FilterConnections,
+    pub channels: Channels,
 }
 
 /// A connection for one request.
@@ -87,6 +89,7 @@ pub(crate) struct Connection {
     task: Option<AbortHandle>,
     /// Alive while the body of the latest HTTP/2 request is being sent.
     upload: Weak<Progress>,
+    pub local_port: Option<u16>,
 }
 
 /// The side of a connection that sends requests.
@@ -123,12 +126,19 @@ impl Upstreams {
             config.alpn_protocols = vec![protocol.to_vec()];
             Arc::new(config)
         };
-        Self { idle: Mutex::default(), tls: config(b"http/1.1"), tls_h2: config(b"h2"), filters }
+        Self {
+            idle: Mutex::default(),
+            tls: config(b"http/1.1"),
+            tls_h2: config(b"h2"),
+            filters,
+            channels: Channels::default(),
+        }
     }
 
     /// Closes connections that were idle for long.
     pub(crate) fn close_idle(&self) {
         self.filters.close_idle();
+        self.channels.remove_vacant();
         lock(&self.idle).retain(|_, idle| {
             idle.retain(|idle| idle.connection.is_ready() && idle.since.elapsed() < IDLE_TIME);
             !idle.is_empty()
@@ -155,6 +165,7 @@ impl Upstreams {
         let target = target(address, backend);
         let stream = TcpStream::connect(target.0).await?;
         stream.set_nodelay(true)?;
+        let local_port = stream.local_addr()?.port();
         let is_http2 = matches!(target.1, BackendProtocol::H2c | BackendProtocol::H2);
         let connection = if matches!(target.1, BackendProtocol::Https | BackendProtocol::H2) {
             let config = if is_http2 { &self.tls_h2 } else { &self.tls };
@@ -166,7 +177,8 @@ impl Upstreams {
         } else {
             self.handshake(Box::new(stream), target, is_http2).await
         };
-        let connection = connection.map_err(io::Error::other)?;
+        let mut connection = connection.map_err(io::Error::other)?;
+        connection.local_port = Some(local_port);
         Ok(Lease { upstreams: Arc::clone(self), target, connection, timer: new_timer() })
     }
 
@@ -194,7 +206,7 @@ impl Upstreams {
             let task = tokio::spawn(async move { ended(connection.with_upgrades().await) });
             (Sender::Http1(sender), Some(task.abort_handle()))
         };
-        Ok(Connection { sender, task, upload: Weak::new() })
+        Ok(Connection { sender, task, upload: Weak::new(), local_port: None })
     }
 }
 

@@ -267,7 +267,7 @@ pub struct WasmConfig {
     /// The value of [`PROBE_HEADER`] in the node's probes, which do not wait behind other requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probe_token: Option<String>,
-    /// Whether a handler goes on after its client has disconnected; by default, only in a Spin application.
+    /// Whether a handler goes on after its client has disconnected; by default, it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finish_requests: Option<bool>,
     /// IDs of the images whose components satisfy imports of this one, as [`wasm::compose`] takes them.

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 pub use account::{MemoryAccount, MemoryError};
 use ledger::Ledger;
-pub use ledger::Priority;
+pub use ledger::{Priority, UploadPhase};
 pub use limiter::{MAX_TABLE_ELEMENTS, StoreLimiter};
 use usage::ResidentSet;
 pub use usage::page_size;
@@ -58,6 +58,14 @@ type ReclaimFn = Box<dyn Fn() -> bool + Send + Sync>;
 #[derive(Debug)]
 pub struct MemoryCharge {
     budget: Arc<MemoryBudget>,
+    bytes: usize,
+}
+
+/// Room for the buffers of an upload, until this is dropped.
+#[derive(Debug)]
+pub struct UploadCharge {
+    budget: Arc<MemoryBudget>,
+    phase: UploadPhase,
     bytes: usize,
 }
 
@@ -142,6 +150,30 @@ impl MemoryBudget {
         MemoryCharge { budget: Arc::clone(self), bytes }
     }
 
+    /// Whether the container has a memory limit.
+    pub fn is_limited(&self) -> bool {
+        self.limit != usize::MAX
+    }
+
+    /// Whether any upload is charged.
+    pub fn has_uploads(&self) -> bool {
+        self.ledger.lock().has_uploads()
+    }
+
+    /// Makes room for the buffers of an upload; `None` if instances need it.
+    pub fn charge_upload(self: &Arc<Self>, phase: UploadPhase, bytes: usize) -> Option<UploadCharge> {
+        while !self.ledger.lock().add_upload(phase, bytes) {
+            let has_reclaimed = self.reclaim();
+            let mut ledger = self.ledger.lock();
+            self.measure(&mut ledger);
+            if !has_reclaimed {
+                ledger.add_upload(phase, bytes).then_some(())?;
+                break;
+            }
+        }
+        Some(UploadCharge { budget: Arc::clone(self), phase, bytes })
+    }
+
     pub(crate) fn reserve(&self, bytes: usize) -> bool {
         let try_reserve = |ledger: &mut Ledger| ledger.reserve(bytes, self.limit);
         if try_reserve(&mut self.ledger.lock()) {
@@ -183,6 +215,12 @@ impl MemoryBudget {
 impl Drop for MemoryCharge {
     fn drop(&mut self) {
         self.budget.ledger.lock().remove_overhead(self.bytes);
+    }
+}
+
+impl Drop for UploadCharge {
+    fn drop(&mut self) {
+        self.budget.ledger.lock().remove_upload(self.phase, self.bytes);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Metrics of a worker's guests. They are sent only on request, so that an idle worker sleeps.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use wasmtime::Trap;
 pub enum RequestOutcome {
     /// The guest responded.
     Answered,
-    /// The guest trapped, returned an error, or ended without a response.
+    /// The guest trapped, returned an error, ended without a response, or broke it off.
     Failed,
     /// The request timed out.
     Late,
@@ -31,18 +32,25 @@ pub struct Counters {
     latency_micros: AtomicU64,
 }
 
-/// Request without a response so far. Dropping it counts the request as abandoned.
+/// Request that is counted when this is dropped, as abandoned unless it has a response.
 #[derive(Debug)]
-pub struct PendingRequest<'a> {
-    counters: &'a Counters,
+pub struct PendingRequest {
+    counters: Arc<Counters>,
     started_at: Instant,
+    /// Time until the head of its response.
+    latency: Duration,
     outcome: RequestOutcome,
 }
 
 impl Counters {
     /// Starts the timer of a request.
-    pub fn start_request(&self) -> PendingRequest<'_> {
-        PendingRequest { counters: self, started_at: Instant::now(), outcome: RequestOutcome::Abandoned }
+    pub fn start_request(self: &Arc<Self>) -> PendingRequest {
+        PendingRequest {
+            counters: Arc::clone(self),
+            started_at: Instant::now(),
+            latency: Duration::ZERO,
+            outcome: RequestOutcome::Abandoned,
+        }
     }
 
     /// Counts the error if it is a trap.
@@ -79,16 +87,21 @@ impl Counters {
     }
 }
 
-impl PendingRequest<'_> {
-    /// Records the outcome when the response begins.
+impl PendingRequest {
+    /// Records that the response begins.
+    pub fn respond(&mut self, outcome: RequestOutcome) {
+        (self.outcome, self.latency) = (outcome, self.started_at.elapsed());
+    }
+
+    /// Records how the response has ended.
     pub fn finish(mut self, outcome: RequestOutcome) {
         self.outcome = outcome;
     }
 }
 
-impl Drop for PendingRequest<'_> {
+impl Drop for PendingRequest {
     fn drop(&mut self) {
-        self.counters.record_request(self.outcome, self.started_at.elapsed());
+        self.counters.record_request(self.outcome, self.latency);
     }
 }
 
@@ -98,7 +111,7 @@ mod tests {
 
     #[test]
     fn requests_are_counted_by_outcome_and_latency() {
-        let counters = Counters::default();
+        let counters = Arc::new(Counters::default());
         drop(counters.start_request());
         counters.record_request(RequestOutcome::Refused, Duration::ZERO);
         for (outcome, micros) in

@@ -122,7 +122,8 @@ pub struct StoreFactory {
     pub host: Arc<HostContext>,
     /// The memory budget of all instances.
     pub budget: Arc<MemoryBudget>,
-    output: Output,
+    /// The container's log.
+    pub output: Output,
     /// The counters of requests and traps.
     pub counters: Arc<Counters>,
     /// Maximum memory of one instance in bytes.

@@ -54,7 +54,7 @@ pub struct WorkerSpec {
     /// The value of [`PROBE_HEADER`] in the node's probes. Without it, probes are recognized by their user agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probe_token: Option<String>,
-    /// Whether a handler goes on after its client has disconnected; by default, only in a Spin application.
+    /// Whether a handler goes on after its client has disconnected; by default, it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finish_requests: Option<bool>,
     /// Names of Services for outgoing HTTP, if their addresses do not work.

@@ -1,4 +1,4 @@
-//! Unsafe system calls: loading verified native code, socket options, and releasing memory.
+//! Unsafe system calls: loading verified native code, and releasing memory.
 #![allow(unsafe_code, reason = "mapping native code is unsafe by nature; the cache proves where it came from")]
 
 use std::fs::File;
@@ -6,7 +6,6 @@ use std::io::{Read, Seek};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 
-use nix::errno::Errno;
 use tokio::io::unix::AsyncFd;
 use wasmtime::component::Component;
 use wasmtime::{Engine, Module, Result};
@@ -33,17 +32,6 @@ pub(crate) fn load_component(engine: &Engine, mut code: File) -> Result<Componen
 pub(crate) fn load_module(engine: &Engine, code: File) -> Result<Module> {
     // SAFETY: as for components.
     unsafe { Module::deserialize_open_file(engine, code) }
-}
-
-/// Sets `TCP_NOTSENT_LOWAT`, so that a socket takes no more data while this many bytes are unsent.
-pub(crate) fn limit_unsent_bytes(socket: &impl AsRawFd, bytes: libc::c_int) -> nix::Result<()> {
-    const SIZE: libc::socklen_t = libc::c_int::BITS / 8;
-    let value = (&raw const bytes).cast();
-    // SAFETY: the kernel reads an `int`, which outlives the call.
-    Errno::result(unsafe {
-        libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, value, SIZE)
-    })
-    .map(drop)
 }
 
 /// Registers a link with the tokio runtime.

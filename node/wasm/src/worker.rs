@@ -39,7 +39,9 @@ mod subscriptions;
 mod tasks;
 mod throttle;
 mod ticker;
-mod unread_body;
+mod upload;
+mod connection;
+mod channel;
 mod websocket;
 mod worlds;
 

@@ -16,7 +16,7 @@ mod dockerfiles;
 mod env_files;
 mod expressions;
 mod extensions;
-mod filter_frames;
+mod channel_frames;
 #[cfg(feature = "node")]
 mod frames;
 mod images;
@@ -100,7 +100,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "dns-configuration", run: dns_messages::configuration },
     Target { name: "dns-custom", run: dns_messages::custom },
     Target { name: "dns-report", run: dns_messages::report },
-    Target { name: "filter-frames", run: filter_frames::all },
+    Target { name: "channel-frames", run: channel_frames::all },
     Target { name: "ingress-annotations", run: ingresses::annotations },
     Target { name: "filter-settings", run: ingresses::filter_settings },
     #[cfg(feature = "node")]

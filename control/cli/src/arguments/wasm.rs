@@ -146,7 +146,7 @@ pub struct Run {
     /// Maximum number of concurrent HTTP requests [default: 1200]
     #[arg(long, value_name = "NUMBER")]
     pub concurrency: Option<NonZeroU32>,
-    /// Let an HTTP handler finish after its client has disconnected [default: true only for Spin applications]
+    /// Let an HTTP handler finish after its client has disconnected [default: true]
     #[arg(long, value_name = "BOOLEAN")]
     pub finish_requests: Option<bool>,
     /// Send all granted HTTP requests to this server of `plugin test`

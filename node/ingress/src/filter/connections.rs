@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use api::ingress::annotations::Timeouts;
 use arc_swap::ArcSwap;
-use filter_protocol::Connection;
-use filter_protocol::handshake::{self, Audience, HandshakeError, ProxyKey};
 use http::StatusCode;
+use http_channel::Connection;
+use http_channel::handshake::{self, Audience, HandshakeError, ProxyKey};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::OnceCell;
@@ -125,7 +125,7 @@ async fn connect(address: SocketAddr, timeouts: &Timeouts) -> std::io::Result<Tc
 
 /// Runs a connection whose handshake has succeeded.
 fn start(stream: TcpStream, address: SocketAddr) -> Link {
-    let (connection, driver) = Connection::of_proxy();
+    let (connection, mut driver) = Connection::to_filter();
     tokio::spawn(async move {
         if let Err(error) = driver.run(stream, drop).await {
             tracing::debug!(%error, %address, "connection to a filter ended");

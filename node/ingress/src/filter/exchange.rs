@@ -4,14 +4,14 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Instant;
 
-use filter_protocol::{CALLS_MAX, Connection, Content, Exchange, ExchangeError, Head, Received};
-use http::header::CONTENT_LENGTH;
-use http::{HeaderMap, Method, Response, StatusCode};
+use http::{HeaderMap, Response};
 use http_body::Body;
+use http_channel::{CALLS_MAX, Connection, Content, Exchange, ExchangeError, Head, Received, plain};
 use tokio::time::Sleep;
 
-use super::{CLOSED, FilterFailure, FilterRequest, FilterResponse, bad_gateway, too_many_calls};
+use super::{CLOSED, FilterFailure, FilterRequest, bad_gateway, too_many_calls};
 use crate::body::{Progress, RequestBody};
+use crate::channel::WorkerResponse;
 use crate::deadline::Deadline;
 use crate::forward::{HeadWait, Unanswered, too_large};
 
@@ -40,7 +40,7 @@ pub(super) async fn exchange(
     request: &FilterRequest<'_>,
     connection: &Connection<RequestBody>,
     body: RequestBody,
-) -> Result<FilterResponse, FilterFailure> {
+) -> Result<WorkerResponse, FilterFailure> {
     let Some(exchange) = connection.begin() else { return Err(FilterFailure::NotBegun(Box::new(body), None)) };
     let timer = pin!(tokio::time::sleep_until(Instant::now().into()));
     let (upload, is_empty) = (body.progress(), body.is_end_stream());
@@ -59,7 +59,7 @@ pub(super) async fn exchange(
         return Err(too_large().into());
     }
     let OpenExchange { exchange, deadline, .. } = open;
-    Ok(FilterResponse { response: outcome?, exchange: exchange.is_receiving().then_some(exchange), deadline })
+    Ok(WorkerResponse { response: outcome?, exchange: exchange.is_receiving().then_some(exchange), deadline })
 }
 
 impl OpenExchange<'_> {
@@ -101,10 +101,8 @@ impl OpenExchange<'_> {
                 Head::Request(head) if calls < CALLS_MAX => head,
                 Head::Request(_) => break,
                 Head::Response(head) => {
-                    // These have the length of a body that is not sent.
-                    let is_bodiless = matches!(self.request.head, Head::Request(first) if first.method == Method::HEAD)
-                        || matches!(head.status, StatusCode::NOT_MODIFIED | StatusCode::NO_CONTENT)
-                        || head.status.is_informational();
+                    let is_bodiless = head.status.is_informational()
+                        || matches!(self.request.head, Head::Request(it) if plain::is_bodiless(&it.method, head.status));
                     let body = if is_bodiless { RequestBody::default() } else { self.body(&head.headers, body, None)? };
                     return Ok(Response::from_parts(head, body));
                 }
@@ -134,18 +132,18 @@ impl OpenExchange<'_> {
     ) -> Result<RequestBody, Unanswered> {
         let body = match body {
             Received::Empty => RequestBody::default(),
-            Received::Offered(body) => RequestBody::of_filter(body, max),
+            Received::Offered(body) => RequestBody::of_worker(body, max),
             Received::Returned(body) => {
                 self.upload.take_if(|upload| body.progress().is_some_and(|own| Arc::ptr_eq(upload, &own)));
                 body
             }
         };
 
-        let mut values = headers.get_all(CONTENT_LENGTH).iter();
-        let Some(first) = values.next() else { return Ok(body) };
-        let is_valid = first.as_bytes().iter().all(u8::is_ascii_digit) && values.all(|other| other == first);
-        let length = first.to_str().ok().filter(|_| is_valid).and_then(|length| length.parse().ok());
-        let body = length.and_then(|length| body.with_length(length));
+        let body = match plain::declared_length(headers) {
+            Ok(None) => Some(body),
+            Ok(Some(length)) => body.with_length(length),
+            Err(_) => None,
+        };
         body.ok_or_else(|| bad_gateway("its Content-Length header does not match the body"))
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::{Sleep, sleep};
 
 pub use super::ledger::MemoryError;
 use super::ledger::{AccountId, Growth, Ledger};
-use super::usage::faulted_bytes;
+use super::usage::{faulted_bytes, recently_faulted_bytes};
 use super::{MemoryBudget, Priority};
 
 /// Time after which a waiting instance checks again. Not all memory that becomes free is announced.
@@ -41,6 +41,11 @@ impl MemoryAccount {
         self.budget.ledger.lock().set_priority(self.id, priority);
     }
 
+    /// Records that the instance has begun its response, so that others are evicted first.
+    pub fn mark_responded(&self) {
+        self.budget.ledger.lock().mark_responded(self.id);
+    }
+
     pub(super) fn rewind(&self, size: usize, resident: usize) {
         self.budget.ledger.lock().rewind(self.id, size, resident);
     }
@@ -61,8 +66,9 @@ impl MemoryAccount {
 
         let mut recheck = None;
         poll_fn(|context| {
-            ready!(self.poll_turn(context, &mut recheck))?;
-            let before = faulted_bytes();
+            let now = Instant::now();
+            ready!(self.poll_turn(context, &mut recheck, now))?;
+            let before = recently_faulted_bytes(now);
             let poll = work.as_mut().poll(context);
 
             self.end_turn(faulted_bytes().wrapping_sub(before), poll.is_ready())?;
@@ -76,8 +82,9 @@ impl MemoryAccount {
         &self,
         context: &mut Context<'_>,
         recheck: &mut Option<Pin<Box<Sleep>>>,
+        now: Instant,
     ) -> Poll<Result<(), MemoryError>> {
-        let (budget, now) = (&*self.budget, Instant::now());
+        let budget = &*self.budget;
         let mut ledger = budget.ledger.lock();
         if ledger.is_measurement_due(now) {
             budget.measure(&mut ledger);

@@ -8,10 +8,13 @@
 //! then gets a head start, and if that is not enough, one of them is evicted.
 
 mod eviction;
+mod uploads;
 
 use std::collections::BTreeMap;
 use std::task::Waker;
 use std::time::{Duration, Instant};
+
+pub use uploads::UploadPhase;
 
 /// Kernel memory of an instance: page tables and mappings.
 const INSTANCE_OVERHEAD: usize = 16 << 10;
@@ -110,6 +113,8 @@ struct Entry {
     turn: usize,
     waiting_since: Option<Instant>,
     finished_at: Option<Instant>,
+    /// Whether its client has the head of a response, which an eviction would cut.
+    has_responded: bool,
 }
 
 impl Entry {
@@ -171,6 +176,8 @@ pub(super) struct Ledger {
     reserved: usize,
     /// Bytes of the kernel's memory.
     overhead: usize,
+    /// Bytes for the buffers of uploads, by their phase. They are part of the overhead.
+    uploads: [usize; 2],
     /// Largest initial memory of an instance so far.
     largest_initial: usize,
     head_start: Option<HeadStart>,
@@ -250,6 +257,7 @@ impl Ledger {
             turn: 0,
             waiting_since: None,
             finished_at: None,
+            has_responded: false,
         };
         self.entries.insert(self.next_id, entry);
         self.next_id
@@ -292,8 +300,12 @@ impl Ledger {
     /// Gives an idle instance the priority of its next request.
     pub(super) fn set_priority(&mut self, id: AccountId, priority: Priority) {
         if let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.waiting_since.is_none()) {
-            entry.priority = priority;
+            (entry.priority, entry.has_responded) = (priority, false);
         }
+    }
+
+    pub(super) fn mark_responded(&mut self, id: AccountId) {
+        self.entries.entry(id).and_modify(|entry| entry.has_responded = true);
     }
 
     /// Whether an instance waits for memory.

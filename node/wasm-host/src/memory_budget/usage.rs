@@ -1,13 +1,23 @@
 //! Memory usage as the kernel reports it.
 
+use std::cell::Cell;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::{LazyLock, OnceLock};
+use std::time::{Duration, Instant};
 
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::unistd::{SysconfVar, sysconf};
 
 const STATM: &str = "/proc/self/statm";
+
+/// Maximum age of a reading of the page faults that stands for the current one.
+const READING_AGE_MAX: Duration = Duration::from_micros(50);
+
+thread_local! {
+    /// The latest result of [`faulted_bytes`], and its time.
+    static READING: Cell<Option<(usize, Instant)>> = const { Cell::new(None) };
+}
 
 static PAGE_SIZE: LazyLock<usize> = LazyLock::new(|| {
     let size = sysconf(SysconfVar::PAGE_SIZE).ok().flatten();
@@ -25,7 +35,15 @@ pub fn page_size() -> usize {
 /// to the resident set. That needs transparent huge pages to be off.
 pub(super) fn faulted_bytes() -> usize {
     let faults = getrusage(UsageWho::RUSAGE_THREAD).map(|usage| usage.minor_page_faults() + usage.major_page_faults());
-    usize::try_from(faults.unwrap_or_default()).unwrap_or_default().wrapping_mul(*PAGE_SIZE)
+    let bytes = usize::try_from(faults.unwrap_or_default()).unwrap_or_default().wrapping_mul(*PAGE_SIZE);
+    READING.set(Some((bytes, Instant::now())));
+    bytes
+}
+
+/// Like [`faulted_bytes`], but without a system call if a turn has just ended. The next is then charged for the few
+/// faults between both.
+pub(super) fn recently_faulted_bytes(now: Instant) -> usize {
+    READING.get().filter(|(_, at)| now - *at < READING_AGE_MAX).map_or_else(faulted_bytes, |(bytes, _)| bytes)
 }
 
 /// The anonymous pages of this process. Pages of files, such as code and untouched initial memory, are left out, because

@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
-use hyper::body::Incoming;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, Sleep, sleep};
 use wasmtime_wasi_http::{Error, WasiBody};
@@ -180,19 +179,19 @@ impl Body for InstanceBody {
 }
 
 /// Response body that fails if no data arrives in time.
-pub(super) struct TimeoutBody {
-    body: Incoming,
+pub(super) struct TimeoutBody<B> {
+    body: B,
     timeout: Duration,
     deadline: Pin<Box<Sleep>>,
 }
 
-impl TimeoutBody {
-    pub(super) fn new(body: Incoming, timeout: Duration) -> Self {
+impl<B> TimeoutBody<B> {
+    pub(super) fn new(body: B, timeout: Duration) -> Self {
         Self { body, timeout, deadline: Box::pin(sleep(timeout)) }
     }
 }
 
-impl Body for TimeoutBody {
+impl<B: Body<Data = Bytes, Error = Error> + Unpin> Body for TimeoutBody<B> {
     type Data = Bytes;
     type Error = Error;
 
@@ -201,7 +200,7 @@ impl Body for TimeoutBody {
             if let Some(deadline) = Instant::now().checked_add(self.timeout) {
                 self.deadline.as_mut().reset(deadline);
             }
-            return Poll::Ready(frame.map(|frame| frame.map_err(Error::from)));
+            return Poll::Ready(frame);
         }
         self.deadline.as_mut().poll(cx).map(|()| Some(Err(Error::ConnectionReadTimeout)))
     }

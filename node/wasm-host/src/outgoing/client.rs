@@ -1,5 +1,6 @@
 //! The HTTP client of a container, which keeps connections for all its instances.
 
+mod channel;
 #[cfg(test)]
 mod tests;
 
@@ -12,7 +13,7 @@ use std::time::{Duration, Instant};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST};
 use http::{Extensions, HeaderMap, HeaderValue, Method, Request, Response, Version};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use http_channel::handshake;
 use hyper_util::client::legacy::connect::capture_connection;
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
@@ -22,11 +23,12 @@ use tokio::time::timeout;
 use wasmtime_wasi_http::{Error, RequestOptions, WasiBody};
 
 use super::body::{ReplayBody, TimeoutBody};
-use super::connector::{Connector, UsedFlag, needs_tunnel};
+use super::connector::{ConnectionInfo, Connector, needs_tunnel};
 use super::container_network::ContainerNetwork;
 use super::failure::{Failure, Retry};
 use super::proxy::Proxy;
 use super::target::{Target, without_brackets};
+use channel::ServerChannel;
 
 /// Default connect timeout: longer than any working network takes.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -77,6 +79,7 @@ struct ServerPool {
     target: Target,
     is_h2c: bool,
     client: Client<Connector, ReplayBody>,
+    channel: ServerChannel,
     /// Time from which it gets no requests.
     expires_at: Option<Instant>,
 }
@@ -123,10 +126,7 @@ impl HttpClient {
             let Some(copy) = body.replay() else { break };
             let pool = self.pool(target, is_h2c, proxy.as_ref());
             let failure = match pool.send(Request::from_parts(head.clone(), copy), options).await {
-                Ok(response) => {
-                    let limit = options.between_bytes_timeout.unwrap_or(RESPONSE_TIMEOUT);
-                    return Ok(response.map(|body| TimeoutBody::new(body, limit).boxed_unsync()));
-                }
+                Ok(response) => return Ok(response),
                 Err(failure) => failure,
             };
 
@@ -190,6 +190,7 @@ impl ServerPool {
             target: connector.target.clone(),
             is_h2c: connector.is_h2c,
             expires_at,
+            channel: ServerChannel::new(connector.clone(), expires_at.is_some()),
             client: builder.build(connector),
         }
     }
@@ -198,7 +199,14 @@ impl ServerPool {
         &self,
         mut request: Request<ReplayBody>,
         options: RequestOptions,
-    ) -> Result<Response<Incoming>, Failure> {
+    ) -> Result<Response<WasiBody>, Failure> {
+        let first_byte = options.first_byte_timeout.unwrap_or(RESPONSE_TIMEOUT);
+        let between_bytes = options.between_bytes_timeout.unwrap_or(RESPONSE_TIMEOUT);
+        if let Some(exchange) = self.channel.begin(&request) {
+            return self.channel.send(exchange, request, first_byte, between_bytes).await;
+        }
+
+        let sent_at = Instant::now();
         let mut connection = capture_connection(&mut request);
         let mut response = self.client.request(request);
 
@@ -211,17 +219,17 @@ impl ServerPool {
         });
         let result = match connecting.await.map_err(|_| Error::ConnectionTimeout)? {
             Some(result) => result,
-            None => {
-                let head = timeout(options.first_byte_timeout.unwrap_or(RESPONSE_TIMEOUT), response);
-                head.await.map_err(|_| Error::ConnectionReadTimeout)?
-            }
+            None => timeout(first_byte, response).await.map_err(|_| Error::ConnectionReadTimeout)?,
         };
 
-        let response = result.map_err(|error| Failure::of(&error, was_reused(&error)))?;
-        if let Some(UsedFlag(used)) = response.extensions().get() {
-            used.store(true, Ordering::Relaxed);
+        let mut response = result.map_err(|error| Failure::of(&error, was_reused(&error)))?;
+        let connection = response.extensions().get::<Arc<ConnectionInfo>>();
+        let local_port =
+            connection.inspect(|it| it.is_used.store(true, Ordering::Relaxed)).and_then(|it| it.local_port);
+        if handshake::take_offer(response.headers_mut(), || local_port) {
+            self.channel.open(sent_at.elapsed());
         }
-        Ok(response)
+        Ok(response.map(|body| TimeoutBody::new(body.map_err(Error::from), between_bytes).boxed_unsync()))
     }
 }
 
@@ -238,7 +246,7 @@ fn was_reused(error: &legacy::Error) -> bool {
     if let Some(connected) = error.connect_info() {
         connected.get_extras(&mut extensions);
     }
-    extensions.get().is_some_and(|UsedFlag(used)| used.load(Ordering::Relaxed))
+    extensions.get::<Arc<ConnectionInfo>>().is_some_and(|connection| connection.is_used.load(Ordering::Relaxed))
 }
 
 /// Whether a request is one of gRPC, which needs HTTP/2. gRPC-Web does not.

@@ -88,22 +88,31 @@ impl Connector {
         let tls =
             if self.target.tls { Some(self.network.tls().await.map_err(ConnectError::TrustStore)?) } else { None };
 
+        let mut local_port = None;
         let (stream, negotiated_http2) = match &self.proxy {
-            None => self.connect_directly(tls.as_deref()).await?,
+            None => {
+                let socket = self.open_socket(&self.target).await?;
+                let is_plain = !needs_tunnel(&self.target, self.is_h2c);
+                local_port = socket.0.local_addr().ok().filter(|_| is_plain).map(|address| address.port());
+                self.connect_directly(socket, tls.as_deref()).await?
+            }
             Some(proxy) => Box::pin(self.connect_through(proxy, tls.as_deref())).await?,
         };
         Ok(HttpConnection {
             stream: TokioIo::new(stream),
             negotiated_http2,
             is_forwarded: self.proxy.is_some() && !needs_tunnel(&self.target, self.is_h2c),
-            used: UsedFlag::default(),
+            info: Arc::new(ConnectionInfo { is_used: AtomicBool::new(false), local_port }),
             _permit: permit,
         })
     }
 
     /// Returns a stream to the server, and whether TLS has negotiated HTTP/2.
-    async fn connect_directly(&self, tls: Option<&ClientConfig>) -> Result<(Stream, bool), ConnectError> {
-        let socket = self.open_socket(&self.target).await?;
+    async fn connect_directly(
+        &self,
+        socket: Socket,
+        tls: Option<&ClientConfig>,
+    ) -> Result<(Stream, bool), ConnectError> {
         let Some(config) = tls else {
             if self.is_h2c {
                 socket.detect_lost_peer();
@@ -179,9 +188,14 @@ impl Connector {
     }
 }
 
-/// Whether a connection has carried a response. Responses and errors of hyper's client have it as an extension.
-#[derive(Clone, Debug, Default)]
-pub(super) struct UsedFlag(pub(super) Arc<AtomicBool>);
+/// Facts about a connection. Responses and errors of hyper's client have them as an extension.
+#[derive(Debug)]
+pub(super) struct ConnectionInfo {
+    /// Whether it has carried a response.
+    pub(super) is_used: AtomicBool,
+    /// Its own port, if it has plain HTTP/1 and no proxy.
+    pub(super) local_port: Option<u16>,
+}
 
 /// An open connection to a server.
 pub(super) struct HttpConnection {
@@ -189,13 +203,13 @@ pub(super) struct HttpConnection {
     negotiated_http2: bool,
     /// Whether the peer is a proxy, which needs whole URLs.
     is_forwarded: bool,
-    used: UsedFlag,
+    info: Arc<ConnectionInfo>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Connection for HttpConnection {
     fn connected(&self) -> Connected {
-        let connected = Connected::new().proxy(self.is_forwarded).extra(self.used.clone());
+        let connected = Connected::new().proxy(self.is_forwarded).extra(Arc::clone(&self.info));
         if self.negotiated_http2 { connected.negotiated_h2() } else { connected }
     }
 }

@@ -1,39 +1,37 @@
 //! Components of the `wasi:http` middleware world, which the ingress proxy calls as HTTP filters.
 //!
-//! The guest runs like any other server. This module speaks [`filter_protocol`] around it.
+//! The guest runs like any other server. This module speaks [`http_channel`] around it.
 
 mod callers;
 mod exchange;
 
 use std::net::SocketAddr;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use filter_protocol::{Connection, handshake};
 use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode, Version};
+use http_channel::{Connection, handshake};
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::TcpStream;
-use tokio::sync::{mpsc, watch};
-use tokio::time::timeout;
+use tokio::sync::mpsc;
 use wasm_host::memory_budget::Priority;
 use wasm_host::outgoing::{NextCall, NextHandler};
 use wasm_host::{ComponentState, StoreFactory};
 use wasm_types::WorkerSpec;
 use wasmtime::component::InstancePre;
 
+use super::connection::{begins_with, during_handshake};
 use super::connection_limit::ConnectionPermit;
 use super::instance_pool::ConnectionGuard;
 use super::lame_duck::LameDuck;
 use super::request::{Incoming, RequestHandler, ResponseBody, error_response};
+use super::request_threads::RequestThreads;
 use super::serve::HttpServer;
 use super::tasks::GuestTasks;
 use callers::Callers;
-
-/// Longest wait for the first bytes of a connection, and for the rest of a handshake.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whether a component imports the next handler.
 pub(super) fn is_filter(linked: &InstancePre<ComponentState>) -> bool {
@@ -69,21 +67,6 @@ fn has_body(head: &Parts, client_sent_body: bool) -> bool {
         || !(head.method.is_safe() || head.method == Method::DELETE)
 }
 
-/// Whether a connection begins with the handshake, which the proxy sends in one segment.
-async fn is_handshake(stream: &TcpStream) -> bool {
-    let mut first = [0; handshake::REQUEST.len()];
-    stream.peek(&mut first).await.is_ok_and(|length| first[..length] == *handshake::REQUEST)
-}
-
-/// Runs a step of the handshake; `None` if it takes too long, or the connection becomes unwanted.
-async fn during_handshake(step: impl Future<Output = bool>, unwanted: impl Future<Output = ()>) -> Option<bool> {
-    tokio::select! {
-        biased;
-        outcome = timeout(HANDSHAKE_TIMEOUT, step) => outcome.ok(),
-        () = unwanted => None,
-    }
-}
-
 impl FilterServer {
     pub(super) fn new(handler: Arc<RequestHandler>, spec: &WorkerSpec) -> Self {
         Self { callers: Callers::new(spec.filter_callers.as_ref(), handler.output.clone()), handler }
@@ -96,7 +79,7 @@ impl FilterServer {
             tracing::debug!(%error, "cannot turn on TCP keepalive for the proxy's connection");
         }
         let guard = self.handler.instances.open_connection();
-        let (connection, driver) = Connection::of_worker();
+        let (connection, mut driver) = Connection::of_filter();
         let mut running = pin!(driver.run(stream, |exchange| {
             let (handler, lame_duck) = (Arc::clone(&self.handler), Arc::clone(lame_duck));
             // Boxed, because each wrapper of a task would copy this large future.
@@ -140,20 +123,19 @@ impl HttpServer for FilterServer {
         self.handler.wait_until_idle().await;
     }
 
+    fn channel_threads(&self) -> Option<&Arc<RequestThreads>> {
+        None
+    }
+
     async fn serve_other_protocol(
         &self,
         mut stream: TcpStream,
         permit: &ConnectionPermit,
         lame_duck: &Arc<LameDuck>,
-        closing: &mut watch::Receiver<()>,
+        mut unwanted: Pin<&mut (impl Future<Output = ()> + Send)>,
     ) -> Option<TcpStream> {
-        let mut unwanted = pin!(async {
-            tokio::select! {
-                _ = closing.changed() => {}
-                () = permit.evicted() => {}
-            }
-        });
-        if !during_handshake(is_handshake(&stream), unwanted.as_mut()).await? {
+        let is_handshake = begins_with::<{ handshake::REQUEST.len() }>(&stream, handshake::REQUEST);
+        if !during_handshake(is_handshake, unwanted.as_mut()).await? {
             return Some(stream);
         }
 

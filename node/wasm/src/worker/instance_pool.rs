@@ -175,8 +175,12 @@ impl InstancePool {
         Ok(pool)
     }
 
-    pub(super) fn counters(&self) -> &Counters {
+    pub(super) fn counters(&self) -> &Arc<Counters> {
         &self.stores.counters
+    }
+
+    pub(super) fn is_per_connection(&self) -> bool {
+        self.reuse == Reuse::PerConnection
     }
 
     /// Whether requests find the pages of their instances in memory.

@@ -3,11 +3,12 @@
 //! Nodes and proxies learn of a terminating pod only after a delay, and closing an idle HTTP/1 connection races with the
 //! client's next request. A busy server therefore goes on serving, and closes each connection with a response.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use http::header::CONNECTION;
 use http::{HeaderMap, HeaderValue, Version};
+use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep_until};
 use wasm_types::WorkerSpec;
 
@@ -23,7 +24,7 @@ const PERIOD_MAX: Duration = Duration::from_secs(5);
 pub(super) struct LameDuck {
     is_enabled: bool,
     probe_token: Option<String>,
-    has_begun: AtomicBool,
+    begun: SetOnce<()>,
     created_at: Instant,
     /// Nanoseconds from the creation until the server counts as quiet.
     quiet_after: AtomicU64,
@@ -34,7 +35,7 @@ impl LameDuck {
         Self {
             is_enabled: spec.lame_duck,
             probe_token: spec.probe_token.clone(),
-            has_begun: AtomicBool::new(false),
+            begun: SetOnce::new(),
             created_at: Instant::now(),
             quiet_after: AtomicU64::new(0),
         }
@@ -56,16 +57,23 @@ impl LameDuck {
     }
 
     /// Makes a response the last one of its connection, once the period has begun. HTTP/2 needs no such notice, because
-    /// its `GOAWAY` at the end loses no request.
-    pub(super) fn announce_close(&self, version: Version, response: &mut HeaderMap) {
-        if version < Version::HTTP_2 && self.has_begun.load(Ordering::Relaxed) {
+    /// its `GOAWAY` at the end loses no request. Returns whether it has done so.
+    pub(super) fn announce_close(&self, version: Version, response: &mut HeaderMap) -> bool {
+        let is_closing = version < Version::HTTP_2 && self.begun.initialized();
+        if is_closing {
             response.insert(CONNECTION, HeaderValue::from_static("close"));
         }
+        is_closing
+    }
+
+    /// Waits until the period has begun.
+    pub(super) async fn begun(&self) {
+        self.begun.wait().await;
     }
 
     /// Begins the period, and waits for its end. A server without recent traffic does not wait.
     pub(super) async fn run(&self) {
-        self.has_begun.store(true, Ordering::Relaxed);
+        self.begun.set(()).ok();
         let limit = Instant::now() + PERIOD_MAX;
         loop {
             let end = limit.min(self.created_at + Duration::from_nanos(self.quiet_after.load(Ordering::Relaxed)));

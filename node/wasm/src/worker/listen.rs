@@ -14,7 +14,7 @@ const BACKLOG: i32 = 4096;
 
 /// Maximum number of unsent bytes in the kernel for each connection. They count against the container's memory limit, and
 /// a client that stops reading would otherwise hold megabytes.
-const UNSENT_BYTES_MAX: libc::c_int = 64 << 10;
+const UNSENT_BYTES_MAX: u32 = 64 << 10;
 
 /// Binds a socket for each IP family of the pod; without addresses (on the host's network) for both, if the machine
 /// supports them. If all addresses are loopback, only these are bound.
@@ -50,7 +50,7 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     }
     bind_socket(listener.as_raw_fd(), &SockaddrStorage::from(address))?;
     // Accepted connections inherit it.
-    crate::sys::limit_unsent_bytes(&listener, UNSENT_BYTES_MAX)?;
+    socket2::SockRef::from(&listener).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
     // `Backlog::new` refuses more than the C library's `SOMAXCONN`.
     listen(&listener, Backlog::new(BACKLOG).unwrap_or(Backlog::MAXALLOWABLE))?;
     Ok(TcpListener::from(listener))

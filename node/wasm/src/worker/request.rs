@@ -29,6 +29,7 @@ use super::request_timeout::{Deadline, RequestTimeout, WatchedBody};
 use super::response_body::ResponseState;
 use super::tasks::GuestTasks;
 use super::throttle::Throttle;
+use super::upload;
 use super::websocket::WebSocketRefusal;
 
 /// Body of a request from a client, or from another component of a Spin application.
@@ -150,17 +151,25 @@ impl RequestHandler {
             return refusal;
         }
         join_cookies(&mut request);
-        let pending = self.counters().start_request();
-        let (outcome, response) = Arc::clone(&self).respond(connection, request).await;
-        pending.finish(outcome);
+        let (mut pending, state) = (self.counters().start_request(), Arc::new(ResponseState::default()));
+        let (outcome, response) = self.respond(connection, request, &state).await;
+        pending.respond(outcome);
+        if outcome == RequestOutcome::Answered {
+            state.count_at_end(pending);
+        }
         response
     }
 
-    fn counters(&self) -> &Counters {
+    fn counters(&self) -> &Arc<Counters> {
         self.instances.counters()
     }
 
-    async fn respond(self: Arc<Self>, connection: ConnectionId, request: Request<Incoming>) -> ClientResponse {
+    async fn respond(
+        self: &Arc<Self>,
+        connection: ConnectionId,
+        mut request: Request<Incoming>,
+        response_state: &Arc<ResponseState>,
+    ) -> ClientResponse {
         let deadline = Deadline::start(self.timeout);
         let description =
             RequestLine { method: request.method().clone(), target: request.uri().path_and_query().cloned() };
@@ -173,16 +182,19 @@ impl RequestHandler {
         let checkout = self.instances.check_out(connection, self.queue.running(), priority);
         let account = Arc::clone(&checkout.account);
         let (sender, mut guest_response) = oneshot::channel();
-        let response_state = Arc::new(ResponseState::default());
+        // The caller of a nested request holds the memory that it would wait for.
+        if priority != Priority::Nested {
+            request = request.map(|body| upload::pace(body, &self.instances.stores.budget));
+        }
         let guest_request = GuestRequest {
             connection,
             checkout,
             request: request.map(|body| deadline.watch(body)),
             description: description.clone(),
-            response: Arc::clone(&response_state),
+            response: Arc::clone(response_state),
         };
         // Boxed, because each of the wrappers below would copy this large future.
-        let running = Box::pin(Arc::clone(&self).run_guest(guest_request, sender, permit, Arc::clone(&deadline)));
+        let running = Box::pin(Arc::clone(self).run_guest(guest_request, sender, permit, Arc::clone(&deadline)));
         let mut guest = self.executor.prepare(self.instances.is_resident(), start, running);
 
         let start_response = |response: Response<ResponseBody>| {
@@ -195,9 +207,9 @@ impl RequestHandler {
             // A filter can return a body of the proxy, which must stay unread.
             early.run(&mut guest, &mut guest_response, &description.method, !self.is_filter, start_response);
         }
-        let task = early.outcome.is_none().then(|| guest.spawn(&self.tasks, &self.executor));
+        let task = early.outcome.is_none().then(|| guest.spawn(&self.tasks));
 
-        let mut wait = ResponseWait { task, handler: &self, description: &description, response: &response_state };
+        let mut wait = ResponseWait { task, handler: self, description: &description, response: response_state };
         let received = match early.response {
             Some(response) => response.map(|response| response.map(|body| body.boxed_unsync())),
             None => tokio::select! {
@@ -213,7 +225,12 @@ impl RequestHandler {
         let task = wait.task.take();
 
         match received {
-            Ok(response) => (RequestOutcome::Answered, response),
+            Ok(response) => {
+                if task.is_some() {
+                    account.mark_responded();
+                }
+                (RequestOutcome::Answered, response)
+            }
             Err(NoResponse::Error(error)) => {
                 task.iter().filter(|_| !self.finishes_requests).for_each(JoinHandle::abort);
                 if early.outcome.is_none_or(|outcome| outcome == GuestOutcome::Returned) {
@@ -336,9 +353,8 @@ impl RequestHandler {
     }
 
     fn report_abandoned(&self, description: &RequestLine) {
-        let remedy = "set finish-requests to let it finish";
-        self.output
-            .write_message(&format!("{description}: the connection closed, so the instance was stopped; {remedy}"));
+        let problem = "the connection closed and finish-requests is false, so the instance was stopped";
+        self.output.write_message(&format!("{description}: {problem}"));
     }
 
     /// Logs why a request gets status 503, unless another one just has.

@@ -1,17 +1,20 @@
-//! Further threads of an HTTP server, on which slow requests run in parallel.
+//! Further threads of an HTTP server, on which slow requests and channels run in parallel.
 //!
-//! Connections stay on the main thread. So do requests that are alone or fast: moving them would cost more than it saves.
+//! Requests that are alone or fast stay on the thread of their connection: moving them would cost more than it saves. HTTP
+//! connections are on the main thread, and a channel moves as a whole when its thread is busy.
 //!
 //! A thread is started when it is first needed. It lasts as long as the server, because the outgoing connections that
 //! its guests have opened belong to its runtime, and other requests reuse them.
+
+mod placement;
 
 use std::io;
 use std::num::NonZeroUsize;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Wake};
-use std::thread;
+use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -26,6 +29,7 @@ use super::process::new_runtime;
 use super::request_queue::StartPermit;
 use super::tasks::GuestTasks;
 use super::ticker::{GuestScheduler, to_nanos};
+pub(super) use placement::ChannelPlacement;
 
 /// Maximum number of threads. The main thread has to transfer the requests and responses of all of them.
 const MAX_THREADS: usize = 8;
@@ -54,6 +58,10 @@ impl RequestExecutor {
         Self { threads: Arc::clone(threads), average_cpu_time: Arc::default() }
     }
 
+    pub(super) fn threads(&self) -> &Arc<RequestThreads> {
+        &self.threads
+    }
+
     /// Chooses the thread for the guest of a request. `is_resident` says whether it will cause few page faults.
     pub(super) fn prepare<F: Future + Send + 'static>(
         &self,
@@ -67,7 +75,7 @@ impl RequestExecutor {
         let threshold = if is_resident { SLOW_IF_RESIDENT } else { SLOW_OTHERWISE };
         let is_slow = self.average_cpu_time.load(Ordering::Relaxed) >= to_nanos(threshold);
         let thread = self.threads.choose(is_slow);
-        let other_runtime = (!Arc::ptr_eq(&thread, &self.threads.main)).then(|| thread.runtime.clone());
+        let other_runtime = (thread.id != thread::current().id()).then(|| thread.runtime.clone());
 
         let mut timer = RequestTimer { average_cpu_time: Arc::clone(&self.average_cpu_time), cpu_time: Duration::ZERO };
         let signals = Arc::new(TurnSignals::default());
@@ -97,7 +105,7 @@ impl RequestExecutor {
 pub(super) struct PreparedGuest<T> {
     running: BoxFuture<'static, T>,
     signals: Arc<TurnSignals>,
-    /// `None` for the main thread.
+    /// `None` for the current thread.
     other_runtime: Option<Handle>,
 }
 
@@ -115,8 +123,7 @@ impl Wake for TurnSignals {
 }
 
 impl<T: Send + 'static> PreparedGuest<T> {
-    /// Gives the guest a turn, unless it belongs to another thread. It must be called on the main thread, and not during
-    /// another guest's turn.
+    /// Gives the guest a turn, unless it belongs to another thread. It must not be called during another guest's turn.
     pub(super) fn run_now(&mut self) -> Option<T> {
         if self.other_runtime.is_some() {
             return None;
@@ -134,8 +141,8 @@ impl<T: Send + 'static> PreparedGuest<T> {
     }
 
     /// Continues the guest in a task, which returns `None` if the container ends first.
-    pub(super) fn spawn(self, tasks: &GuestTasks, executor: &RequestExecutor) -> JoinHandle<Option<T>> {
-        tasks.spawn_on(self.running, self.other_runtime.as_ref().unwrap_or(&executor.threads.main.runtime))
+    pub(super) fn spawn(self, tasks: &GuestTasks) -> JoinHandle<Option<T>> {
+        tasks.spawn_on(self.running, &self.other_runtime.unwrap_or_else(Handle::current))
     }
 }
 
@@ -175,21 +182,29 @@ struct OtherThreads {
 
 /// A handle of a thread. Each of the thread's requests holds a reference to it.
 struct RequestThread {
+    id: ThreadId,
     runtime: Handle,
     scheduler: GuestScheduler,
+    channels: AtomicUsize,
 }
 
 impl RequestThreads {
     /// Prepares at most `limit` threads in addition to the calling one, whose guests `scheduler` runs.
     pub(super) fn new(limit: usize, scheduler: &GuestScheduler, budget: &Arc<MemoryBudget>) -> Arc<Self> {
-        let main = Arc::new(RequestThread { runtime: Handle::current(), scheduler: scheduler.clone() });
+        let main = RequestThread::new(thread::current().id(), Handle::current(), scheduler.clone());
         let others = Mutex::new(OtherThreads { started: Vec::new(), limit });
         Arc::new(Self { main, budget: Arc::clone(budget), others })
     }
 
     /// Returns the thread for a new request.
     fn choose(&self, is_slow: bool) -> Arc<RequestThread> {
-        is_slow.then(|| self.choose_other()).flatten().unwrap_or_else(|| Arc::clone(&self.main))
+        is_slow.then(|| self.choose_other()).flatten().unwrap_or_else(|| self.current())
+    }
+
+    fn current(&self) -> Arc<RequestThread> {
+        let id = thread::current().id();
+        let other = (id != self.main.id).then(|| self.others.lock().threads().find(|it| it.id == id).cloned());
+        other.flatten().unwrap_or_else(|| Arc::clone(&self.main))
     }
 
     fn choose_other(&self) -> Option<Arc<RequestThread>> {
@@ -200,43 +215,55 @@ impl RequestThreads {
             return None;
         }
 
-        if others.started.len() < others.limit && others.threads().all(|thread| thread.requests() > 0) {
-            match RequestThread::start(self.main.scheduler.for_another_thread()) {
-                Ok(thread) => others.started.push(thread),
-                Err(error) => {
-                    tracing::warn!(%error, "cannot start another thread for requests; continuing without it");
-                    others.limit = others.started.len();
-                }
-            }
+        if others.threads().all(|thread| thread.requests() > 0) {
+            others.start(&self.main.scheduler);
         }
         others.threads().min_by_key(|thread| thread.requests()).cloned()
     }
 }
 
 impl OtherThreads {
+    /// Starts another thread, unless the limit has been reached.
+    fn start(&mut self, scheduler: &GuestScheduler) {
+        if self.started.len() < self.limit {
+            match RequestThread::start(scheduler.for_another_thread()) {
+                Ok(thread) => self.started.push(thread),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot start another thread for requests; continuing without it");
+                    self.limit = self.started.len();
+                }
+            }
+        }
+    }
+
     fn threads(&self) -> impl Iterator<Item = &Arc<RequestThread>> {
         self.started.iter().map(|(thread, _)| thread)
     }
 }
 
 impl RequestThread {
+    fn new(id: ThreadId, runtime: Handle, scheduler: GuestScheduler) -> Arc<Self> {
+        Arc::new(Self { id, runtime, scheduler, channels: AtomicUsize::new(0) })
+    }
+
     fn start(scheduler: GuestScheduler) -> io::Result<(Arc<Self>, oneshot::Sender<()>)> {
         let (stop, stopped) = oneshot::channel();
         let (created, runtime) = std::sync::mpsc::sync_channel(1);
         // The thread creates its runtime. If it could not be started, this one would have to drop it, which panics.
-        thread::Builder::new().name("requests".to_owned()).stack_size(STACK_SIZE).spawn(move || {
-            match new_runtime() {
-                Ok(runtime) => {
-                    drop(created.send(Ok(runtime.handle().clone())));
-                    runtime.block_on(stopped).unwrap_or_default();
-                    runtime.shutdown_background();
-                }
-                Err(error) => drop(created.send(Err(error))),
-            }
-        })?;
+        let thread =
+            thread::Builder::new().name("requests".to_owned()).stack_size(STACK_SIZE).spawn(
+                move || match new_runtime() {
+                    Ok(runtime) => {
+                        drop(created.send(Ok(runtime.handle().clone())));
+                        runtime.block_on(stopped).unwrap_or_default();
+                        runtime.shutdown_background();
+                    }
+                    Err(error) => drop(created.send(Err(error))),
+                },
+            )?;
 
         let runtime = runtime.recv().map_err(io::Error::other)??;
-        Ok((Arc::new(Self { runtime, scheduler }), stop))
+        Ok((Self::new(thread.thread().id(), runtime, scheduler), stop))
     }
 
     /// Returns the number of its requests, whether they compute or wait.

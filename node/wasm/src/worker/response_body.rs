@@ -11,8 +11,10 @@ use http::header::CONTENT_LENGTH;
 use http::{Method, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep;
+use wasm_host::metrics::{PendingRequest, RequestOutcome};
 use wasmtime_wasi_http::Error;
 use wasmtime_wasi_http::p2::body::HyperOutgoingBody;
 
@@ -29,6 +31,24 @@ pub(super) struct ResponseState {
     unwanted: AtomicBool,
     aborted: AtomicBool,
     client_gone: Notify,
+    count: Mutex<Count>,
+}
+
+/// A request is counted when its response has been returned and has ended, which can happen in either order.
+#[derive(Debug, Default)]
+struct Count {
+    request: Option<PendingRequest>,
+    outcome: Option<RequestOutcome>,
+}
+
+impl Count {
+    fn record(&mut self) {
+        if let Some(outcome) = self.outcome
+            && let Some(request) = self.request.take()
+        {
+            request.finish(outcome);
+        }
+    }
 }
 
 impl ResponseState {
@@ -40,7 +60,23 @@ impl ResponseState {
     ) -> Response<HyperOutgoingBody> {
         self.started.store(true, Ordering::Relaxed);
         let pending = PendingBody::expected(method, &response);
+        if pending == PendingBody::Nothing {
+            self.end(RequestOutcome::Answered);
+        }
         response.map(|body| TrackedBody { body, pending, state: Arc::clone(self) }.boxed_unsync())
+    }
+
+    /// Counts a request when its response ends, as failed if that is broken off.
+    pub(super) fn count_at_end(&self, request: PendingRequest) {
+        let mut count = self.count.lock();
+        count.request = Some(request);
+        count.record();
+    }
+
+    fn end(&self, outcome: RequestOutcome) {
+        let mut count = self.count.lock();
+        count.outcome.get_or_insert(outcome);
+        count.record();
     }
 
     /// Whether the response's head has been sent.
@@ -117,13 +153,19 @@ impl Body for TrackedBody {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        let frame =
+            frame.or_else(|| self.state.aborted.load(Ordering::Relaxed).then_some(Err(Error::HttpResponseIncomplete)));
         self.pending = match frame.as_ref().map(|frame| frame.as_ref().map(Frame::data_ref)) {
             Some(Ok(Some(data))) => self.pending.after_sending(data.len()),
             // The body ends with trailers, an error, or no further frame.
             Some(Ok(None) | Err(_)) | None => PendingBody::Nothing,
         };
-        if frame.is_none() && self.state.aborted.load(Ordering::Relaxed) {
-            return Poll::Ready(Some(Err(Error::HttpResponseIncomplete)));
+        if self.pending == PendingBody::Nothing || self.body.is_end_stream() {
+            self.state.end(if matches!(frame, Some(Err(_))) {
+                RequestOutcome::Failed
+            } else {
+                RequestOutcome::Answered
+            });
         }
         Poll::Ready(frame)
     }
@@ -139,6 +181,7 @@ impl Body for TrackedBody {
 
 impl Drop for TrackedBody {
     fn drop(&mut self) {
+        self.state.end(RequestOutcome::Answered);
         // The server does not poll a body that says that it has ended.
         if self.pending == PendingBody::Nothing || self.body.is_end_stream() {
             self.state.ended.store(true, Ordering::Relaxed);

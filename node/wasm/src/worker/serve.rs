@@ -1,22 +1,16 @@
 //! Guests that answer HTTP requests.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Method, Request, Response, Version};
-use http_body_util::BodyExt;
-use http_util::preface::WholePreface;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
+use http::{Request, Response};
+use http_util::unread_body::Discards;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use wasm_host::memory_budget::Priority;
 use wasm_host::output::Output;
 use wasm_host::{ComponentState, StoreFactory};
 use wasm_types::{WorkerExit, WorkerSpec};
@@ -26,6 +20,7 @@ use super::call::ExportCalls;
 use super::code::{CompiledCode, LinkedProgram, start_error};
 use super::command::report_unused_command;
 use super::concurrency::{InstanceRoom, ServerLimits, memories};
+use super::connection::{self, Shutdown};
 use super::connection_limit::{ConnectionLimit, ConnectionPermit};
 use super::filter::{FilterServer, is_filter};
 use super::guest::{GuestContext, SharedResources, StopSource, store_factory};
@@ -41,22 +36,11 @@ use super::request_timeout::RequestTimeout;
 use super::subscriptions::{self, MessageSettings, Subscriber};
 use super::tasks::GuestTasks;
 use super::throttle::Throttle;
-use super::unread_body::Discards;
 use super::websocket::WebSocketRefusal;
 use crate::engine::ACTIVE_REQUESTS;
 
-/// Memory of a connection in the kernel, without its buffers.
-const SOCKET_BYTES: usize = 6 << 10;
-
-/// Concurrent streams of an HTTP/2 connection.
-const MAX_STREAMS: u32 = 128;
-
-/// Maximum size of a request's head, and number of its fields: the limits of the Ingress, and room for what it adds.
-const HEAD_MAX: u32 = 96 << 10;
-const HEADERS_MAX: usize = 576;
-
-/// Longest wait for a request's head, so that silent clients do not hold their connections.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of unread uploads that a server discards at a time.
+const DISCARDS_MAX: usize = 64;
 
 /// Pause before accepting again if the process or the system has no file descriptors left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -81,13 +65,16 @@ pub(super) trait HttpServer: Send + Sync + 'static {
     /// Waits until no guest runs, which can be after the last response.
     fn wait_until_idle(&self) -> impl Future<Output = ()> + Send;
 
-    /// Serves a new connection to its end if it has another protocol than HTTP, and otherwise returns it.
+    /// Returns the threads for its channels; `None` if it serves none.
+    fn channel_threads(&self) -> Option<&Arc<RequestThreads>>;
+
+    /// Serves a new connection to its end if it has a protocol of this server alone, and otherwise returns it.
     fn serve_other_protocol(
         &self,
         stream: TcpStream,
         _permit: &ConnectionPermit,
         _lame_duck: &Arc<LameDuck>,
-        _closing: &mut watch::Receiver<()>,
+        _unwanted: Pin<&mut (impl Future<Output = ()> + Send)>,
     ) -> impl Future<Output = Option<TcpStream>> + Send {
         std::future::ready(Some(stream))
     }
@@ -122,6 +109,11 @@ impl HttpServer for RequestHandler {
 
     async fn wait_until_idle(&self) {
         self.queue.wait_until_empty().await;
+    }
+
+    fn channel_threads(&self) -> Option<&Arc<RequestThreads>> {
+        // A channel has the requests of many clients, also at the same time.
+        (!self.instances.is_per_connection()).then(|| self.executor.threads())
     }
 
     fn open_connection(&self, _client: SocketAddr) -> ConnectionGuard {
@@ -189,7 +181,7 @@ pub(super) async fn serve_until_stopped(
     let (close, closing) = watch::channel(());
     let (stop, stopping) = watch::channel(());
     let connection_limit = ConnectionLimit::new(handler.max_connections());
-    let (mut accepting, discards) = (JoinSet::new(), Discards::new());
+    let (mut accepting, discards) = (JoinSet::new(), Discards::new(DISCARDS_MAX));
     for listener in listeners {
         let shutdown =
             Shutdown { lame_duck: Arc::clone(&lame_duck), closing: closing.clone(), discards: discards.clone() };
@@ -280,21 +272,12 @@ impl HandlerFactory<'_> {
             own_host: own_host(&spec.addresses, *port),
             websockets: WebSocketRefusal::default(),
             timeout: RequestTimeout::new(spec.request_timeout),
-            finishes_requests: spec.finish_requests.unwrap_or_default(),
+            finishes_requests: spec.finish_requests.unwrap_or(true),
             output: output.clone(),
             executor: RequestExecutor::new(threads),
             tasks: export_calls.tasks.clone(),
         })
     }
-}
-
-/// The state with which the connections of a server end.
-#[derive(Clone)]
-struct Shutdown {
-    lame_duck: Arc<LameDuck>,
-    /// Changes when all connections have to close.
-    closing: watch::Receiver<()>,
-    discards: Discards,
 }
 
 /// Accepts connections, and serves those that get a permit.
@@ -304,7 +287,7 @@ async fn accept(listener: TcpListener, limit: Arc<ConnectionLimit>, handler: Arc
             Ok((stream, client)) => {
                 let (server, shutdown) = (Arc::clone(&handler), shutdown.clone());
                 if let Some(permit) = limit.try_acquire() {
-                    handler.tasks().spawn(serve_connection(stream, client, permit, server, shutdown));
+                    handler.tasks().spawn(connection::serve(stream, client, permit, server, shutdown));
                     continue;
                 }
 
@@ -313,7 +296,7 @@ async fn accept(listener: TcpListener, limit: Arc<ConnectionLimit>, handler: Arc
                     let admitted = limit.admit_surplus(&stream, |head| shutdown.lame_duck.is_probe_head(head));
                     let Some(permit) = Box::pin(admitted).await else { return };
                     drop(surplus);
-                    Box::pin(serve_connection(stream, client, permit, server, shutdown)).await;
+                    Box::pin(connection::serve(stream, client, permit, server, shutdown)).await;
                 });
             }
             // The client has disconnected, or there are no file descriptors: the server goes on.
@@ -322,71 +305,6 @@ async fn accept(listener: TcpListener, limit: Arc<ConnectionLimit>, handler: Arc
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
-    }
-}
-
-/// Serves HTTP/1.1, or HTTP/2 if the client begins with it.
-async fn serve_connection<S: HttpServer>(
-    stream: TcpStream,
-    client: SocketAddr,
-    permit: ConnectionPermit,
-    handler: Arc<S>,
-    Shutdown { lame_duck, mut closing, discards }: Shutdown,
-) {
-    if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, "client disconnected before TCP_NODELAY was set");
-        return;
-    }
-    let Some(stream) = handler.serve_other_protocol(stream, &permit, &lame_duck, &mut closing).await else { return };
-    let mut builder = auto::Builder::new(handler.tasks().clone());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
-    builder.http1().max_buf_size(HEAD_MAX as usize).max_headers(HEADERS_MAX);
-    builder.http2().timer(TokioTimer::new()).max_concurrent_streams(MAX_STREAMS).max_header_list_size(HEAD_MAX);
-    let _socket = handler.stores().budget.charge(SOCKET_BYTES);
-    let state = Arc::new(handler.open_connection(client));
-    let service = service_fn(|mut request: Request<hyper::body::Incoming>| {
-        permit.mark_used();
-        // The guest may be composed with a filter, which trusts this header. The proxy does not send it over HTTP.
-        request.headers_mut().remove(filter_protocol::SETTINGS);
-        let (version, is_head) = (request.version(), request.method() == Method::HEAD);
-        let is_probe = lame_duck.record_request(request.headers_mut());
-        if is_probe {
-            request.extensions_mut().insert(Priority::Probe);
-        }
-        let span = handler.stores().tracer().start_server_span(&mut request);
-        let request = discards.watch(request).map(|body| body.map_err(wasmtime_wasi_http::Error::from).boxed_unsync());
-        let (handler, state, lame_duck) = (Arc::clone(&handler), Arc::clone(&state), Arc::clone(&lame_duck));
-        async move {
-            let mut response = handler.response(state, request).await;
-            // hyper leaves the body out only in HTTP/1.
-            if is_head && version == Version::HTTP_2 {
-                *response.body_mut() = ResponseBody::default();
-            }
-            lame_duck.announce_close(version, response.headers_mut());
-            Ok::<_, Infallible>(span.end_after(response))
-        }
-    });
-
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(WholePreface::new(stream)), service));
-    let closable = async {
-        tokio::select! {
-            _ = closing.changed() => false,
-            () = permit.evicted() => true,
-        }
-    };
-    let result = tokio::select! {
-        is_evicted = closable => {
-            // A graceful shutdown would wait for the rest of a request's head.
-            if is_evicted && !permit.is_used() {
-                return;
-            }
-            connection.as_mut().graceful_shutdown();
-            connection.await
-        }
-        result = &mut connection => result,
-    };
-    if let Err(error) = result {
-        tracing::debug!(error, "HTTP connection failed");
     }
 }
 

@@ -1,14 +1,12 @@
 //! HTTP filters behind the Ingress proxy.
 
-mod route;
-
 use std::num::NonZeroU32;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use filter_protocol::handshake::ProxyKey;
 use http::{HeaderMap, Version};
 use http_body_util::BodyExt;
+use http_channel::handshake::ProxyKey;
 use hyper_util::rt::TokioIo;
 use nix::sys::signal::Signal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -17,7 +15,7 @@ use wasm_types::FilterCallers;
 
 use crate::http::post;
 use crate::load::probe;
-use route::{Filter, Relay, Route, Settings, USUAL, chunked, request, run, sized, until};
+use crate::route::{Filter, Relay, Route, Settings, USUAL, chunked, request, run, sized, until};
 
 const SEED: [u8; 32] = [7; 32];
 const CHAIN: Settings<'_> = Settings { filters: "filter,filter", ..USUAL };
@@ -302,7 +300,7 @@ pub(crate) fn a_client_of_the_proxy_cannot_pose_as_the_proxy() {
         assert!(response.status() == 500 && !response.headers().contains_key("x-filter"), "{response:?}");
 
         let mut client = route.connect().await;
-        client.write_all(filter_protocol::handshake::REQUEST).await.unwrap();
+        client.write_all(http_channel::handshake::REQUEST).await.unwrap();
         let mut start = [0; 12];
         client.read_exact(&mut start).await.unwrap();
         assert_eq!(&start, b"HTTP/1.1 500");

@@ -224,3 +224,32 @@ pub(crate) fn a_concurrency_that_cannot_be_provided_is_refused() {
     assert_eq!(exit.reason, ExitReason::StartError);
     assert!(exit.message.contains("concurrency: 4294967295 is more than the "), "{}", exit.message);
 }
+
+pub(crate) fn uploads_stay_within_the_memory_limit() {
+    const LIMIT: u64 = 64 << 20;
+    let server = serve_guest("preview3-http.wasm", |spec| spec.memory_limit = Some(LIMIT));
+    let anonymous_bytes = || {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", server.worker.id())).unwrap();
+        let kibibytes = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.trim().strip_suffix(" kB"));
+        kibibytes.unwrap().parse::<u64>().unwrap() << 10
+    };
+    let before = anonymous_bytes();
+
+    // These clients read only after their uploads, so the relay's buffers fill up.
+    let mut uploads: Vec<_> = (0..400).map(|_| send(server.port, "/relay", "Content-Length: 99000000\r\n")).collect();
+    uploads.iter().for_each(|stream| stream.set_nonblocking(true).unwrap());
+    let (part, mut rounds_without_progress) = (vec![7; 64 << 10], 0);
+    while rounds_without_progress < 20 {
+        let written: usize = uploads.iter_mut().filter_map(|stream| stream.write(&part).ok()).sum();
+        rounds_without_progress = if written == 0 { rounds_without_progress + 1 } else { 0 };
+        let used = anonymous_bytes().saturating_sub(before);
+        assert!(used < LIMIT * 3 / 4, "the server uses {used} bytes");
+        thread::sleep(Duration::from_millis(if written == 0 { 50 } else { 1 }));
+    }
+
+    drop(uploads);
+    let body = "0123456789".repeat(3000);
+    while post(server.port, "/relay", &body) != (200, body.clone()) {
+        thread::sleep(Duration::from_millis(100));
+    }
+}

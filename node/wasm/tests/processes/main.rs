@@ -11,6 +11,7 @@
 mod busy;
 mod cache;
 mod calls;
+mod channels;
 mod command;
 mod compile;
 mod dependencies;
@@ -30,6 +31,7 @@ mod postgres_server;
 mod preview3;
 mod release_candidates;
 mod requests;
+mod route;
 mod services;
 mod shared;
 mod spans;
@@ -61,7 +63,7 @@ fn main() -> ExitCode {
         _ => {}
     }
     let measurements = trials![overhead::of_host_interfaces].into_iter().map(|trial| trial.with_ignored_flag(true));
-    let of_servers = [load_trials(), busy_trials(), request_trials(), filter_trials()];
+    let of_servers = [load_trials(), busy_trials(), request_trials(), channel_trials(), filter_trials()];
     let trials = of_servers.into_iter().chain([compiler_trials(), feature_trials(), worker_trials(), host_trials()]);
     let trials = trials.flatten().chain(measurements);
     libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
@@ -76,6 +78,7 @@ fn load_trials() -> Vec<Trial> {
         load::a_request_that_never_fits_is_told_to_retry,
         load::idle_instances_release_memory_for_others,
         load::a_thousand_streams_leave_room_for_requests,
+        load::uploads_stay_within_the_memory_limit,
         load::a_probe_passes_a_full_queue,
         load::a_probe_passes_a_full_connection_limit,
         load::a_concurrency_that_cannot_be_provided_is_refused,
@@ -94,6 +97,19 @@ fn busy_trials() -> Vec<Trial> {
         parallel::very_slow_requests_use_all_allowed_cpus_and_time_out,
         parallel::requests_of_a_busy_server_are_handled_alike_on_other_threads,
         parallel::limits_and_reuse_keep_requests_on_one_thread,
+    ]
+}
+
+fn channel_trials() -> Vec<Trial> {
+    trials![
+        channels::messages_are_the_same_as_with_http,
+        channels::a_stalled_client_blocks_no_other_and_a_leaving_one_frees_its_permit,
+        channels::limits_of_the_route_apply,
+        channels::a_client_gets_the_response_to_an_upload_that_is_not_read,
+        channels::a_cut_response_never_looks_complete,
+        channels::a_stopping_server_finishes_the_requests_of_its_channel,
+        channels::instances_per_connection_get_no_channel,
+        channels::calls_of_another_worker_share_a_connection_and_survive_a_restart,
     ]
 }
 
@@ -248,6 +264,7 @@ fn worker_trials() -> Vec<Trial> {
         streams::a_head_response_has_no_body_over_http2,
         streams::pipelined_requests_are_answered_in_order,
         streams::aborted_response_looks_incomplete,
+        streams::a_response_that_is_broken_off_counts_as_failed,
         streams::aborted_response_is_an_error_over_http2,
         streams::disconnected_client_frees_its_permit,
         streams::handler_can_outlast_its_client_and_keeps_its_permit,

@@ -14,8 +14,12 @@ use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use wasm::Reuse;
 
-use crate::http::{TestServer, post, post_with_headers, serve, serve_guest, serve_serially, upstream_server, within};
+use crate::http::{
+    TestServer, metrics, post, post_with_headers, serve, serve_guest, serve_serially, upstream_server, within,
+};
 use crate::instance_reuse::{Client, complete_response};
+use crate::support::{TestEnv, reserve_port, spec};
+use crate::worker::Worker;
 
 /// Longest wait for anything.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -138,7 +142,7 @@ pub(crate) fn aborted_response_is_an_error_over_http2() {
 }
 
 pub(crate) fn disconnected_client_frees_its_permit() {
-    let server = serve(|spec| spec.concurrency = NonZeroU32::new(1));
+    let server = serve_serially(|spec| spec.finish_requests = Some(false));
     for (path, expected) in [("/wait", None), ("/spin", None), ("/stalled", Some("part")), ("/forever", Some("more"))] {
         let mut disconnecting = Client::connect(server.port);
         disconnecting.send(path);
@@ -160,7 +164,7 @@ pub(crate) fn handler_can_outlast_its_client_and_keeps_its_permit() {
         let ((request_sender, requests), (respond, responses)) = (channel(), channel());
         let upstream = upstream_server(request_sender, responses);
         let server = serve_guest(guest, |spec| {
-            spec.finish_requests = finishes.then_some(true);
+            spec.finish_requests = (!finishes).then_some(false);
             spec.concurrency = NonZeroU32::new(1);
             spec.reuse = Reuse::Requests(NonZeroU32::new(100).unwrap());
             spec.grants.outgoing_hosts = vec![format!("127.0.0.1:{upstream}")];
@@ -174,7 +178,9 @@ pub(crate) fn handler_can_outlast_its_client_and_keeps_its_permit() {
         leaving.shutdown(std::net::Shutdown::Write).unwrap();
         assert_eq!(read_to_close(&mut leaving), "");
         if !finishes {
-            server.worker.wait_for_stderr("GET /call: the connection closed, so the instance was stopped");
+            server.worker.wait_for_stderr(
+                "GET /call: the connection closed and finish-requests is false, so the instance was stopped",
+            );
         }
 
         // Only an instance that has returned is reused. A new one would count from 1.
@@ -184,10 +190,7 @@ pub(crate) fn handler_can_outlast_its_client_and_keeps_its_permit() {
 }
 
 pub(crate) fn handler_without_a_client_is_stopped_at_its_timeout() {
-    let server = serve(|spec| {
-        spec.finish_requests = Some(true);
-        spec.request_timeout = Some(Duration::from_secs(3));
-    });
+    let server = serve(|spec| spec.request_timeout = Some(Duration::from_secs(3)));
     let mut leaving = Client::connect(server.port);
     leaving.send("/stalled");
     leaving.read_until("part");
@@ -253,4 +256,18 @@ pub(crate) fn a_head_response_has_no_body_over_http2() {
         assert!(response.status() == 200 && response.headers().get("content-length").is_none_or(|it| it == "5"));
         assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "");
     });
+}
+
+pub(crate) fn a_response_that_is_broken_off_counts_as_failed() {
+    let (env, port) = (TestEnv::new(), reserve_port());
+    let mut spec = spec("http-cases.wasm");
+    (spec.port, spec.request_timeout) = (Some(port), Some(Duration::from_secs(3)));
+    let (_worker, link) = Worker::start_with_link(&spec, &env.compiled("http-cases.wasm"));
+    for path in ["/large", "/broken", "/stalled"] {
+        let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+        write!(stream, "GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n").unwrap();
+        drop(stream.read_to_end(&mut Vec::new()));
+    }
+    let requests = metrics(&link).requests;
+    assert_eq!((requests.answered, requests.failed + requests.late), (1, 2));
 }

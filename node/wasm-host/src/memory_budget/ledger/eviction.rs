@@ -65,9 +65,13 @@ impl Ledger {
             return None;
         }
 
-        // Instances that do not grow are often in the middle of a response, and can go on once another has ended.
-        let growing = || blocked().filter(|(_, entry)| entry.wanted.is_some());
         let has_waited = |(_, entry): &(AccountId, &Entry)| has_waited(entry, time, now);
+        // A client can repeat a request that gets status 503, but may not notice that a response was cut.
+        let is_unanswered = |(_, entry): &(AccountId, &Entry)| !entry.has_responded && entry.phase == Phase::Running;
+        let has_unanswered = blocked().any(|it| is_unanswered(&it) && (is_deadlock || it.1.wanted.is_some()));
+        let blocked = || blocked().filter(|it| !has_unanswered || is_unanswered(it));
+        // Instances that do not grow can go on once another has ended.
+        let growing = || blocked().filter(|(_, entry)| entry.wanted.is_some());
         let largest = growing().find(|(_, entry)| entry.charge() > self.blocked / 2);
         let any = || blocked().rfind(has_waited).filter(|_| is_deadlock && growing().next().is_none());
         largest.or_else(|| growing().rfind(has_waited)).or_else(any).map(|(id, _)| id)

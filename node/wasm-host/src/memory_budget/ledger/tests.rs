@@ -193,3 +193,27 @@ fn downloads_that_have_begun_are_not_evicted() {
     assert!(!ledger.try_turn(paused, now));
     assert_eq!(ledger.wait(paused, Waker::noop(), now), Ok(true));
 }
+
+#[test]
+fn a_request_without_a_response_is_evicted_before_one_that_has_begun() {
+    for has_responded in [false, true] {
+        let (mut ledger, now) = (Ledger::for_own_process(100 * MIB), Instant::now());
+        let [older, newer] = start_together(&mut ledger, [[40, 40], [40, 40]], now);
+        if has_responded {
+            ledger.mark_responded(newer);
+        }
+        [older, newer].into_iter().for_each(|id| block(&mut ledger, id, 30, now));
+        assert_eq!(ledger.victim(older, now + DEADLOCK_TIME), Some(if has_responded { older } else { newer }));
+    }
+}
+
+#[test]
+fn uploads_leave_room_for_instances_and_one_of_each_phase_always_fits() {
+    let mut ledger = Ledger::for_own_process(64 * MIB);
+    let waiting = (0..100).take_while(|_| ledger.add_upload(UploadPhase::Waiting, MIB)).count();
+    assert_eq!((waiting, ledger.free()), (48, 16 * MIB));
+
+    assert!(ledger.add_upload(UploadPhase::Flowing, 5 * MIB) && !ledger.add_upload(UploadPhase::Flowing, MIB));
+    ledger.remove_upload(UploadPhase::Flowing, 5 * MIB);
+    assert!(ledger.add_upload(UploadPhase::Flowing, MIB));
+}

@@ -8,6 +8,7 @@ use std::sync::mpsc;
 use bytes::Bytes;
 use http_body_util::{Collected, Full};
 use http_util::connection::{Body, Handler, Stream, serve_http1};
+use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto;

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use filter_protocol::handshake::{self, Audience, HandshakeError};
+use http_channel::handshake::{self, Audience, HandshakeError};
 use tokio::net::TcpStream;
 use wasm_host::output::Output;
 use wasm_types::FilterCallers;

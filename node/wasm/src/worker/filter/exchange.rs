@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use filter_protocol::{Content, Exchange, ExchangeError, Head, Probe, Received};
-use http::{Method, Request, Response, StatusCode};
+use http::{Request, Response, StatusCode};
 use http_body::{Body, Frame};
 use http_body_util::BodyExt;
+use http_channel::{Content, Exchange, ExchangeError, Head, Probe, Received, plain};
 use tokio::sync::{mpsc, oneshot};
 use wasm_host::outgoing::NextCall;
 use wasmtime_wasi_http::{Error, WasiBody};
@@ -28,10 +28,11 @@ pub(super) async fn serve(
     lame_duck: Arc<LameDuck>,
     mut exchange: Exchange<WasiBody>,
 ) {
+    exchange.yield_to_responses().await;
     let Ok((Head::Request(mut head), body)) = exchange.receive().await else { return };
     lame_duck.record_request(&mut head.headers);
     let calls = attach_next_handler(&mut head);
-    let (is_head, client_sent_body) = (head.method == Method::HEAD, !matches!(body, Received::Empty));
+    let (method, client_sent_body) = (head.method.clone(), !matches!(body, Received::Empty));
     let mut request = Request::from_parts(head, for_guest(body));
     let span = handler.instances.stores.tracer().start_server_span(&mut request);
 
@@ -45,8 +46,7 @@ pub(super) async fn serve(
     };
 
     let (head, body) = span.end_after(response).into_parts();
-    let is_bodiless = is_head || matches!(head.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
-    let body = if is_bodiless { Content::Empty } else { for_proxy(&exchange, body) };
+    let body = if plain::is_bodiless(&method, head.status) { Content::Empty } else { for_proxy(&exchange, body) };
     if let Err(ExchangeError::Protocol(error)) = exchange.send(&Head::Response(head), body).await {
         handler.output.write_message(&format!("cannot send the filter's response: {error}"));
         let (head, body) = error_response(StatusCode::INTERNAL_SERVER_ERROR, "the guest failed").into_parts();

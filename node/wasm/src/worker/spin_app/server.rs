@@ -20,6 +20,7 @@ use crate::worker::host_header::{ensure_host, own_host};
 use crate::worker::instance_pool::ConnectionGuard;
 use crate::worker::normalize::client_scheme;
 use crate::worker::request::{Incoming, RequestHandler, ResponseBody, error_response};
+use crate::worker::request_threads::RequestThreads;
 use crate::worker::serve::HttpServer;
 use crate::worker::tasks::GuestTasks;
 
@@ -85,6 +86,10 @@ impl HttpServer for SpinServer {
         for handler in self.levels.iter().flatten() {
             handler.queue.wait_until_empty().await;
         }
+    }
+
+    fn channel_threads(&self) -> Option<&Arc<RequestThreads>> {
+        self.levels.first()?.first()?.channel_threads()
     }
 
     fn open_connection(&self, client: SocketAddr) -> Connection {

@@ -57,9 +57,6 @@ impl Settings {
             spec.addresses = vec![address.ip()];
         }
 
-        // Applications rely on Spin, which runs a handler as a detached task.
-        spec.finish_requests.get_or_insert(true);
-
         let grants = &mut spec.grants;
         if !grants.explicit.contains(&AccessKind::Host) {
             grants.outgoing_hosts = vec!["*".to_owned()];
@@ -209,13 +206,6 @@ mod tests {
 
     fn guest(settings: &Settings) -> WorkerSpec {
         settings.component_spec(&settings.application.components[0], None).unwrap()
-    }
-
-    #[test]
-    fn handlers_finish_unless_the_pod_says_otherwise() {
-        let finishes =
-            |setting| read(&[("TOKEN", "t")], |spec| spec.finish_requests = setting).unwrap().spec.finish_requests;
-        assert_eq!([None, Some(false)].map(finishes), [Some(true), Some(false)]);
     }
 
     #[test]

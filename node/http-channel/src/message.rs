@@ -3,6 +3,9 @@
 //! A message has one byte for its [`Location`], a start line, and header fields. The start line is a status (2 bytes), or
 //! a method, a scheme, an authority and a path. Fields are their number (2 bytes), and a name and a value for each. Every
 //! string follows its length (4 bytes).
+//!
+//! Extensions can follow the fields, each a tag (1 byte) and a string. Tag 1 has the beginning of the body. An unknown
+//! extension is skipped if its tag is below 128, and otherwise makes its message invalid. Filters of release 0.3 know none.
 
 use bytes::Bytes;
 use http::header::HOST;
@@ -13,6 +16,13 @@ use crate::frame::{Kind, PAYLOAD_MAX, ProtocolError};
 
 /// Maximum number of fields of a head or of trailers. Each takes about 100 bytes of memory, however short it is.
 const FIELDS_MAX: usize = 2048;
+
+/// The tag of the extension with the beginning of a body.
+const PREFIX_TAG: u8 = 1;
+/// The first tag of those extensions that a receiver must understand.
+const FIRST_REQUIRED_TAG: u8 = 128;
+/// Size of an extension without its content.
+pub(crate) const EXTENSION_HEADER_SIZE: usize = 5;
 
 /// Names that the proxy adds to every request, which would each need an allocation.
 static PROXY_NAMES: [HeaderName; 6] = [
@@ -27,7 +37,7 @@ static PROXY_NAMES: [HeaderName; 6] = [
 /// The head of a message.
 #[derive(Clone, Debug)]
 pub enum Head {
-    /// The head of a request, whose URI is absolute.
+    /// The head of a request. Its URI is absolute once it has been received.
     Request(request::Parts),
     /// The head of a response.
     Response(response::Parts),
@@ -36,7 +46,7 @@ pub enum Head {
 /// The place of a message's body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Location {
-    /// It is empty.
+    /// It is empty, or the message has all of it.
     Nowhere,
     /// The sender has it, and waits for credit.
     Sender,
@@ -62,7 +72,25 @@ impl Location {
     }
 }
 
+/// A message that has been read.
+#[derive(Debug)]
+pub struct Message {
+    /// Its head.
+    pub head: Head,
+    /// The beginning of its body.
+    pub prefix: Bytes,
+    /// The place of the rest.
+    pub rest: Location,
+}
+
 impl Head {
+    pub(crate) fn headers(&self) -> &HeaderMap {
+        match self {
+            Self::Request(head) => &head.headers,
+            Self::Response(head) => &head.headers,
+        }
+    }
+
     /// Returns the kind of frame that carries it.
     #[must_use]
     pub fn kind(&self) -> Kind {
@@ -72,18 +100,21 @@ impl Head {
         }
     }
 
-    /// Appends the payload of a message. The header `Host` is left out, because the URI has it.
+    /// Appends the payload of a message. The header `Host` becomes the authority, unless the URI has one.
     ///
     /// # Errors
-    /// If the head is too large, or its URI is not absolute.
+    /// If the head is too large, or names no host.
     pub fn encode(&self, body: Location, output: &mut Vec<u8>) -> Result<(), ProtocolError> {
         output.push(body.encode());
         match self {
             Self::Request(head) => {
-                let (scheme, authority) =
-                    head.uri.scheme().zip(head.uri.authority()).ok_or(ProtocolError::Malformed)?;
-                for text in [head.method.as_str(), scheme.as_str(), authority.as_str()] {
-                    put(output, &[text.as_bytes()])?;
+                let authority = head.uri.authority().map(|authority| authority.as_str().as_bytes());
+                let authority = authority.or_else(|| head.headers.get(HOST).map(HeaderValue::as_bytes));
+                let scheme = head.uri.scheme_str().unwrap_or("http");
+                for text in
+                    [head.method.as_str().as_bytes(), scheme.as_bytes(), authority.ok_or(ProtocolError::Malformed)?]
+                {
+                    put(output, &[text])?;
                 }
                 let (mark, query) = head.uri.query().map_or(("", ""), |query| ("?", query));
                 put(output, &[head.uri.path(), mark, query].map(str::as_bytes))?;
@@ -95,24 +126,38 @@ impl Head {
             }
         }
     }
+}
 
+impl Message {
     /// Reads the payload of a message.
     ///
     /// # Errors
     /// If it is malformed, or frames of this kind carry no message.
-    pub fn decode(kind: Kind, payload: &Bytes) -> Result<(Self, Location), ProtocolError> {
+    pub fn decode(kind: Kind, payload: &Bytes) -> Result<Self, ProtocolError> {
         let mut reader = Reader { payload, rest: payload };
         let mut read = || {
             let [location] = reader.array()?;
             let head = match kind {
-                Kind::Request => Self::Request(reader.request()?),
-                Kind::Response => Self::Response(reader.response()?),
+                Kind::Request => Head::Request(reader.request()?),
+                Kind::Response => Head::Response(reader.response()?),
                 _ => return None,
             };
-            Some((head, Location::decode(location)))
+            Some(Self { head, prefix: reader.extensions()?, rest: Location::decode(location) })
         };
         read().ok_or(ProtocolError::Malformed)
     }
+}
+
+/// Appends the extension with the beginning of a body to a message.
+///
+/// # Errors
+/// If it is too large.
+pub fn encode_prefix(prefix: &[u8], output: &mut Vec<u8>) -> Result<(), ProtocolError> {
+    if prefix.is_empty() {
+        return Ok(());
+    }
+    output.push(PREFIX_TAG);
+    put(output, &[prefix])
 }
 
 /// Appends the payload with the trailers of a body.
@@ -128,7 +173,8 @@ pub fn encode_trailers(trailers: &HeaderMap, output: &mut Vec<u8>) -> Result<(),
 /// # Errors
 /// If they are malformed.
 pub fn decode_trailers(payload: &Bytes) -> Result<HeaderMap, ProtocolError> {
-    Reader { payload, rest: payload }.fields().ok_or(ProtocolError::Malformed)
+    let mut reader = Reader { payload, rest: payload };
+    reader.fields().filter(|_| reader.extensions().is_some()).ok_or(ProtocolError::Malformed)
 }
 
 /// Appends one string that consists of these parts.
@@ -207,7 +253,19 @@ impl<'a> Reader<'a> {
         Some(head)
     }
 
-    /// Reads the fields with which a payload ends.
+    /// Reads the extensions with which a payload ends, and returns the beginning of the body.
+    fn extensions(&mut self) -> Option<Bytes> {
+        let mut prefix = Bytes::new();
+        while let Some([tag]) = self.array() {
+            match (tag, self.shared_string()?) {
+                (PREFIX_TAG, content) => prefix = content,
+                (FIRST_REQUIRED_TAG.., _) => return None,
+                _ => {}
+            }
+        }
+        Some(prefix)
+    }
+
     fn fields(&mut self) -> Option<HeaderMap> {
         let count = Some(usize::from(u16::from_be_bytes(self.array()?))).filter(|count| *count <= FIELDS_MAX)?;
         // The receiver usually adds a field, such as `Host`.
@@ -218,6 +276,6 @@ impl<'a> Reader<'a> {
             let name = known.or_else(|| HeaderName::from_bytes(name).ok())?;
             fields.try_append(name, HeaderValue::from_maybe_shared(self.shared_string()?).ok()?).ok()?;
         }
-        self.rest.is_empty().then_some(fields)
+        Some(fields)
     }
 }

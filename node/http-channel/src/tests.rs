@@ -1,5 +1,7 @@
 //! Both ends of a connection, and peers that break the rules.
 
+mod servers;
+
 use std::convert::Infallible;
 use std::net::SocketAddr;
 
@@ -41,8 +43,8 @@ fn endless() -> Content<TestBody> {
 /// Returns a proxy's connection, and the stream of its peer.
 fn proxy() -> (Connection<TestBody>, Running, DuplexStream) {
     let (near, far) = duplex(4096);
-    let (connection, driver) = Connection::of_proxy();
-    (connection, tokio::spawn(driver.run(near, drop)), far)
+    let (connection, mut driver) = Connection::to_filter();
+    (connection, tokio::spawn(async move { driver.run(near, drop).await }), far)
 }
 
 struct Pair {
@@ -55,8 +57,9 @@ struct Pair {
 impl Pair {
     fn new() -> Self {
         let (proxy, _, stream) = proxy();
-        let ((worker, driver), (sender, accepted)) = (Connection::of_worker(), mpsc::unbounded_channel());
-        let serving = tokio::spawn(driver.run(stream, move |exchange| drop(sender.send(exchange))));
+        let ((worker, mut driver), (sender, accepted)) = (Connection::of_filter(), mpsc::unbounded_channel());
+        let serving =
+            tokio::spawn(async move { driver.run(stream, move |exchange| drop(sender.send(exchange))).await });
         Self { proxy, worker, accepted, serving }
     }
 

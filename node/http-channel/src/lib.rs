@@ -1,8 +1,11 @@
-//! The protocol between the ingress proxy and the Wasm worker of an HTTP filter.
+//! The channel protocol: many HTTP exchanges at once on one connection to a Wasm worker, with the frames of all of them in
+//! few system calls.
+//!
+//! An exchange with a server is [a request and its response](plain). The Ingress proxy and other workers open such a channel
+//! once the server has [offered](handshake::offer) it, and keep it in a [`ChannelSlot`].
 //!
 //! A filter's call of the next handler travels back on the proxy's own connection. The filter therefore needs no network
-//! access, and cannot choose where a request goes. After the [`handshake`], a connection carries many exchanges at once,
-//! each for one request of a client:
+//! access, and cannot choose where a request goes:
 //!
 //! ```text
 //! proxy ── the client's request ────────> worker
@@ -11,11 +14,11 @@
 //! proxy <─ the final response ─────────── worker    (or another request)
 //! ```
 //!
-//! A message has only a head. Its sender keeps the body until the receiver reads it, and then sends as much as the
-//! receiver has given credit for. A worker can also name a body of the proxy that it has not read, so a filter that
-//! only looks at headers moves no body. [`frame`] has the encoding.
+//! A message has a head, and can have the beginning of its body. Its sender keeps the rest until the receiver reads it, and
+//! then sends as much as the receiver has given credit for. A worker can also name a body of the proxy that it has not
+//! read, so a filter that only looks at headers moves no body. [`frame`] and [`message`] have the encoding.
 //!
-//! Forbidden here: opening connections, spawning tasks, and timers.
+//! Forbidden here: opening connections and spawning tasks.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, reason = "tests assert"))]
 
 pub mod frame;
@@ -24,7 +27,9 @@ pub mod handshake;
 mod state;
 mod body;
 mod exchange;
+pub mod plain;
 mod connection;
+mod slot;
 #[cfg(test)]
 mod tests;
 
@@ -32,6 +37,7 @@ pub use body::{IncomingBody, Probe};
 pub use connection::{Connection, ConnectionError, Driver};
 pub use exchange::{Content, Exchange, ExchangeError, Received};
 pub use message::Head;
+pub use slot::ChannelSlot;
 
 /// The request header in which the proxy gives a filter the settings of the route.
 pub const SETTINGS: http::HeaderName = http::HeaderName::from_static("bireme-filter-settings");

@@ -6,9 +6,11 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use http_body::Body;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -16,10 +18,16 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::body;
 use crate::exchange::Exchange;
 use crate::frame::{Frame, HEADER_SIZE, Kind, MessageId, PAYLOAD_MAX, ProtocolError};
-use crate::state::{EXCHANGES_MAX, Effect, Mailbox, OUTPUT_FULL, Role, Shared, wake};
+use crate::state::{Effect, Mailbox, OUTPUT_FULL, Role, Shared, State, wake};
 
-/// Initial size of the buffer for reading. It grows only for a larger frame.
-const INPUT_SIZE: usize = 64 << 10;
+/// Maximum number of exchanges on a connection to a filter, and on one to a server.
+const FILTER_EXCHANGES_MAX: usize = 16_384;
+const SERVER_EXCHANGES_MAX: usize = 512;
+/// Time without a frame after a request, from which a server gets no further ones on this connection. Its node may have
+/// gone, which only a new connection shows.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// Initial size of the buffer for reading. It doubles whenever it is full, until the largest frame fits.
+const INPUT_SIZE: usize = 4 << 10;
 /// Reads after which other tasks get their turn.
 const READS_MAX: usize = 4;
 /// Unsent bytes at which the connection fails. Only small frames that cannot wait go beyond [`OUTPUT_FULL`].
@@ -40,7 +48,25 @@ pub enum ConnectionError {
 pub struct Connection<B>(Arc<Shared<B>>);
 
 /// Does the I/O of a connection. Dropping it fails all exchanges.
-pub struct Driver<B>(Arc<Shared<B>>);
+pub struct Driver<B> {
+    shared: Arc<Shared<B>>,
+    input: Input,
+    output: Output,
+    bodies: FuturesUnordered<BoxFuture<'static, ()>>,
+}
+
+/// A view of a client's connection that does not keep it in use.
+pub(crate) struct Activity<B>(Arc<Shared<B>>);
+
+impl<B> Activity<B> {
+    /// Retires the connection if no exchange has begun since the last call, and returns whether it is retired.
+    pub(crate) fn retire_if_unused(&self) -> bool {
+        let mut state = self.0.state.lock();
+        state.is_retired |= !std::mem::take(&mut state.was_used);
+        wake(&mut state.driver);
+        state.is_retired
+    }
+}
 
 impl<B> fmt::Debug for Connection<B> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -50,55 +76,94 @@ impl<B> fmt::Debug for Connection<B> {
 
 impl<B> fmt::Debug for Driver<B> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_tuple("Driver").field(&self.0.role).finish()
+        formatter.debug_tuple("Driver").field(&self.shared.role).finish()
     }
 }
 
 impl<B> Connection<B> {
-    /// Creates the proxy's end.
+    /// Creates the proxy's end of a connection to a filter.
     #[must_use]
-    pub fn of_proxy() -> (Self, Driver<B>) {
-        Self::new(Role::Proxy)
+    pub fn to_filter() -> (Self, Driver<B>) {
+        Self::new(Role::Client, FILTER_EXCHANGES_MAX)
     }
 
-    /// Creates the worker's end.
+    /// Creates a filter's end.
     #[must_use]
-    pub fn of_worker() -> (Self, Driver<B>) {
-        Self::new(Role::Worker)
+    pub fn of_filter() -> (Self, Driver<B>) {
+        Self::new(Role::Worker, FILTER_EXCHANGES_MAX)
     }
 
-    fn new(role: Role) -> (Self, Driver<B>) {
-        let shared = Arc::new(Shared::new(role));
-        (Self(Arc::clone(&shared)), Driver(shared))
+    /// Creates the client's end of a connection to a server.
+    pub(crate) fn to_server() -> (Self, Driver<B>) {
+        Self::new(Role::Client, SERVER_EXCHANGES_MAX)
     }
 
-    /// Whether the proxy can begin exchanges.
+    /// Creates a server's end.
+    #[must_use]
+    pub fn of_server() -> (Self, Driver<B>) {
+        Self::new(Role::Worker, SERVER_EXCHANGES_MAX)
+    }
+
+    fn new(role: Role, exchanges_max: usize) -> (Self, Driver<B>) {
+        let shared = Arc::new(Shared::new(role, exchanges_max));
+        let input = Input { bytes: vec![0; INPUT_SIZE], filled: 0 };
+        (
+            Self(Arc::clone(&shared)),
+            Driver { shared, input, output: Output::default(), bodies: FuturesUnordered::new() },
+        )
+    }
+
+    pub(crate) fn activity(&self) -> Activity<B> {
+        Activity(Arc::clone(&self.0))
+    }
+
+    /// Whether the client can begin exchanges.
     #[must_use]
     pub fn is_usable(&self) -> bool {
         let state = self.0.state.lock();
         !state.is_retired && !state.is_closed
     }
 
-    /// Begins an exchange of the proxy; `None` if that needs another connection.
+    /// Whether a worker has had neither an exchange nor a body since the last call.
+    #[must_use]
+    pub fn take_idleness(&self) -> bool {
+        let mut state = self.0.state.lock();
+        let is_busy = !state.exchanges.is_empty() || !state.outgoing.is_empty() || !state.incoming.is_empty();
+        !std::mem::replace(&mut state.was_used, is_busy) && !is_busy
+    }
+
+    /// Begins an exchange of the proxy with a filter; `None` if that needs another connection.
     #[must_use]
     pub fn begin(&self) -> Option<Exchange<B>> {
         let mut state = self.0.state.lock();
+        let exchange = self.begin_in(&mut state);
+        state.is_retired |= state.exchanges.len() >= state.exchanges_max;
+        exchange
+    }
+
+    /// Begins an exchange with a server, unless the connection is full or has fallen silent.
+    pub(crate) fn begin_if_responsive(&self) -> Option<Exchange<B>> {
+        let mut state = self.0.state.lock();
+        let is_silent = state.silent_since.is_some_and(|since| since.elapsed() > SILENCE_MAX);
+        let is_full = state.exchanges.len() + state.outgoing.len() >= state.exchanges_max;
+        if is_silent || is_full { None } else { self.begin_in(&mut state) }
+    }
+
+    fn begin_in(&self, state: &mut State<B>) -> Option<Exchange<B>> {
         if state.is_retired || state.is_closed {
             return None;
         }
-
+        state.was_used = true;
         state.last_exchange += 1;
-        let id = state.last_exchange;
-        state.exchanges.insert(id, Mailbox::default());
-        state.is_retired = state.exchanges.len() >= EXCHANGES_MAX;
-        Some(Exchange::new(Arc::clone(&self.0), id))
+        state.exchanges.insert(state.last_exchange, Mailbox::default());
+        Some(Exchange::new(Arc::clone(&self.0), state.last_exchange))
     }
 
-    /// Makes the proxy begin no further exchange, and close the connection after the last one.
+    /// Makes the client begin no further exchange, and close the connection after the last one.
     pub fn retire(&self) {
         let mut state = self.0.state.lock();
         match self.0.role {
-            Role::Proxy => state.is_retired = true,
+            Role::Client => state.is_retired = true,
             Role::Worker => state.send(Kind::GoAway, MessageId::default(), &[]),
         }
         wake(&mut state.driver);
@@ -113,31 +178,29 @@ impl<B> Drop for Connection<B> {
 
 impl<B> Drop for Driver<B> {
     fn drop(&mut self) {
-        self.0.close();
+        self.shared.close();
     }
 }
 
-impl<B: Body<Data = Bytes> + Unpin> Driver<B> {
-    /// Runs the connection until it is closed. A worker gets each new exchange through `accept`.
+impl<B: Body<Data = Bytes> + Unpin + Send + 'static> Driver<B> {
+    /// Runs the connection until it is closed. A worker gets each new exchange through `accept`. If the future is dropped,
+    /// another call can go on, also on another thread.
     ///
     /// # Errors
     /// If the stream fails, or the peer does not follow the protocol.
     pub async fn run(
-        self,
+        &mut self,
         mut stream: impl AsyncRead + AsyncWrite + Unpin,
         mut accept: impl FnMut(Exchange<B>),
     ) -> Result<(), ConnectionError> {
-        let shared = &self.0;
-        let (mut input, mut output) = (Input { bytes: vec![0; INPUT_SIZE], filled: 0 }, Output::default());
-        let mut bodies = FuturesUnordered::new();
-
+        let Self { shared, input, output, bodies } = self;
         poll_fn(|context| {
             let on_frame = |frame: Frame<'_>| {
                 let effect = shared.state.lock().receive(shared.role, frame)?;
                 match effect {
                     Effect::None => {}
                     Effect::Begin(id) => accept(Exchange::new(Arc::clone(shared), id)),
-                    Effect::Send(id, body) => bodies.push(body::send(shared, id, body)),
+                    Effect::Send(id, body) => bodies.push(Box::pin(body::send(Arc::clone(shared), id, body))),
                     Effect::Drop(unwanted) => drop(unwanted),
                 }
                 Ok(())
@@ -167,15 +230,15 @@ impl Input {
         mut on_frame: impl FnMut(Frame<'_>) -> Result<(), ProtocolError>,
     ) -> Poll<Result<(), ConnectionError>> {
         for _ in 0..READS_MAX {
-            if self.filled == self.bytes.len() {
-                self.bytes.resize(HEADER_SIZE + PAYLOAD_MAX, 0);
-            }
             let mut free = ReadBuf::new(&mut self.bytes[self.filled..]);
             ready!(stream.as_mut().poll_read(context, &mut free))?;
             if free.filled().is_empty() {
                 return Poll::Ready(Ok(()));
             }
             self.filled += free.filled().len();
+            if self.filled == self.bytes.len() {
+                self.bytes.resize((2 * self.filled).min(HEADER_SIZE + PAYLOAD_MAX), 0);
+            }
 
             let mut start = 0;
             while let Some(frame) = Frame::parse(&self.bytes[start..self.filled])? {
@@ -200,7 +263,7 @@ struct Output {
 }
 
 impl Output {
-    /// Writes the queued frames. Ready when the proxy no longer needs the connection.
+    /// Writes the queued frames. Ready when the client no longer needs the connection.
     fn poll<B>(
         &mut self,
         mut stream: Pin<&mut impl AsyncWrite>,
@@ -209,7 +272,9 @@ impl Output {
     ) -> Poll<Result<(), ConnectionError>> {
         loop {
             let mut state = shared.state.lock();
-            if state.is_retired && state.exchanges.is_empty() {
+            state.unsent_since = None;
+            let is_flushed = state.outgoing.is_empty() && state.output.is_empty() && self.written == self.bytes.len();
+            if state.is_retired && state.exchanges.is_empty() && (is_flushed || !state.has_detached) {
                 return Poll::Ready(Ok(()));
             }
             if state.output.len() > OUTPUT_MAX {

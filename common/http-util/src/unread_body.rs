@@ -1,4 +1,4 @@
-//! The part of an HTTP/1 request's body that its guest does not read.
+//! The part of an HTTP/1 request's body that its server does not read.
 //!
 //! hyper would close the connection, and a client that is still sending would get a reset instead of the response.
 
@@ -21,20 +21,18 @@ use tokio::time::timeout;
 const DISCARD_TIME: Duration = Duration::from_secs(30);
 const DISCARD_IDLE_TIME: Duration = Duration::from_secs(5);
 
-/// Maximum number of bodies that a server discards at a time. Each needs a buffer.
-const DISCARDS_MAX: usize = 64;
-
 /// Permits to discard bodies.
-#[derive(Clone)]
-pub(super) struct Discards(Arc<Semaphore>);
+#[derive(Clone, Debug)]
+pub struct Discards(Arc<Semaphore>);
 
 impl Discards {
-    pub(super) fn new() -> Self {
-        Self(Arc::new(Semaphore::new(DISCARDS_MAX)))
+    /// Allows this many bodies to be discarded at a time. Each needs a buffer.
+    pub fn new(limit: usize) -> Self {
+        Self(Arc::new(Semaphore::new(limit)))
     }
 
     /// Makes the rest of a request's body be read when it is dropped.
-    pub(super) fn watch(&self, request: Request<Incoming>) -> Request<DiscardedBody> {
+    pub fn watch(&self, request: Request<Incoming>) -> Request<DiscardedBody> {
         // HTTP/2 can end a stream without losing its response.
         let is_needed = request.version() != Version::HTTP_2 && !request.body().is_end_stream();
         let is_sending = !request.headers().contains_key(EXPECT);
@@ -43,7 +41,8 @@ impl Discards {
 }
 
 /// The body of a request.
-pub(super) struct DiscardedBody {
+#[derive(Debug)]
+pub struct DiscardedBody {
     /// `None` after its end.
     body: Option<Incoming>,
     discards: Option<Discards>,

@@ -1,9 +1,8 @@
-//! Frames between the Ingress proxy and the worker of an HTTP filter.
+//! Frames between a Wasm worker and the Ingress proxy or another worker.
 
 use bytes::Bytes;
-use filter_protocol::Head;
-use filter_protocol::frame::Frame;
-use filter_protocol::message::{decode_trailers, encode_trailers};
+use http_channel::frame::Frame;
+use http_channel::message::{Message, decode_trailers, encode_prefix, encode_trailers};
 
 /// Any bytes are read without a failure. Heads and trailers that are understood can be written and read again.
 pub(crate) fn all(mut data: &[u8]) {
@@ -11,11 +10,12 @@ pub(crate) fn all(mut data: &[u8]) {
         data = &data[frame.size()..];
         let payload = Bytes::copy_from_slice(frame.payload);
 
-        if let Ok((head, body)) = Head::decode(frame.kind, &payload) {
+        if let Ok(message) = Message::decode(frame.kind, &payload) {
             let mut encoded = Vec::new();
-            head.encode(body, &mut encoded).unwrap();
-            let again = Head::decode(frame.kind, &encoded.into()).unwrap();
-            assert_eq!(format!("{again:?}"), format!("{:?}", (head, body)));
+            message.head.encode(message.rest, &mut encoded).unwrap();
+            encode_prefix(&message.prefix, &mut encoded).unwrap();
+            let again = Message::decode(frame.kind, &encoded.into()).unwrap();
+            assert_eq!(format!("{again:?}"), format!("{message:?}"));
         }
         if let Ok(trailers) = decode_trailers(&payload) {
             let mut encoded = Vec::new();

@@ -1,30 +1,30 @@
-//! The body of a filter's final response.
+//! The body of a response that comes from a Wasm worker.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use filter_protocol::Exchange;
 use http::Response;
 use http_body::{Body, Frame};
+use http_channel::Exchange;
 use tokio::time::Sleep;
 
 use crate::body::{ActiveRequest, BodyError, RequestBody, ResponseBody};
 use crate::deadline::Deadline;
 
-/// The final response of a filter.
-pub(super) struct FilterResponse {
+/// The response of a server, or the final one of a filter.
+pub(crate) struct WorkerResponse {
     pub response: Response<RequestBody>,
-    /// The exchange, if a body still passes through the worker.
+    /// The exchange, if a body still passes through a filter.
     pub exchange: Option<Exchange<RequestBody>>,
     /// For the end of the response.
     pub deadline: Deadline,
 }
 
-/// A body that a filter has written, or has passed on unread.
+/// A body that a worker writes, or that a filter has passed on unread.
 #[derive(Debug)]
-pub(crate) struct FilteredBody {
+pub(crate) struct WorkerBody {
     pub inner: RequestBody,
     deadline: Deadline,
     read_timeout: Duration,
@@ -34,26 +34,23 @@ pub(crate) struct FilteredBody {
     _request: ActiveRequest,
 }
 
-impl FilterResponse {
+impl WorkerResponse {
     /// Returns the response for the client, which counts `request` when it ends.
-    pub(super) fn into_response(self, mut request: ActiveRequest, read_timeout: Duration) -> Response<ResponseBody> {
+    pub(crate) fn into_response(self, mut request: ActiveRequest, read_timeout: Duration) -> Response<ResponseBody> {
         let Self { response, exchange, deadline } = self;
         request.status = response.status();
-        if exchange.is_none() {
-            request.release();
-        }
         response.map(|inner| {
             if inner.is_end_stream() {
                 return ResponseBody::Own(None);
             }
             let body =
-                FilteredBody { inner, deadline, read_timeout, timer: None, _exchange: exchange, _request: request };
-            ResponseBody::Filtered(Box::new(body))
+                WorkerBody { inner, deadline, read_timeout, timer: None, _exchange: exchange, _request: request };
+            ResponseBody::Worker(Box::new(body))
         })
     }
 }
 
-impl FilteredBody {
+impl WorkerBody {
     pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         if self.inner.is_response() {
             // It has its own timeouts.

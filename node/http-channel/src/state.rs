@@ -4,27 +4,28 @@
 
 use std::collections::BTreeMap;
 use std::task::Waker;
+use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::body::Unsent;
 use crate::frame::{self, Frame, Kind, MessageId, ProtocolError};
 use crate::message::Location;
 
 /// Bytes of a body that may be on their way to its reader.
 pub(crate) const WINDOW: u32 = 128 << 10;
-/// Maximum number of exchanges that the proxy has on one connection.
-pub(crate) const EXCHANGES_MAX: usize = 16_384;
-/// Maximum number of exchanges and unsent bodies of a worker's connection. They outlast those of the proxy for a moment.
-const WORKER_ENTRIES_MAX: usize = 4 * EXCHANGES_MAX;
+/// A worker has room for this many times the exchanges of its client. They outlast those of the client for a moment.
+const WORKER_ENTRIES_FACTOR: usize = 4;
 /// Unsent bytes from which messages and bodies wait.
 pub(crate) const OUTPUT_FULL: usize = 128 << 10;
 
 /// An end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    Proxy,
+    /// The proxy, or a worker that calls another.
+    Client,
     Worker,
 }
 
@@ -45,7 +46,17 @@ pub(crate) struct State<B> {
     /// An entry for each `IncomingBody`.
     pub incoming: BTreeMap<MessageId, Incoming>,
     pub last_exchange: u64,
-    /// Whether the proxy begins no further exchange.
+    /// Maximum number of exchanges of the client.
+    pub exchanges_max: usize,
+    /// Whether an exchange has begun since this was last cleared.
+    pub was_used: bool,
+    /// Since when a client waits for any frame after a request.
+    pub silent_since: Option<Instant>,
+    /// Since when a worker's driver has frames to send, and has not had a turn.
+    pub unsent_since: Option<Instant>,
+    /// Whether a client has left a body to be sent after its exchange.
+    pub has_detached: bool,
+    /// Whether the client begins no further exchange.
     pub is_retired: bool,
     pub is_closed: bool,
 }
@@ -66,7 +77,7 @@ pub(crate) struct Mailbox {
 /// A body that the peer can read.
 pub(crate) struct Outgoing<B> {
     /// The body, until the first credit arrives.
-    pub body: Option<B>,
+    pub body: Option<Unsent<B>>,
     pub credit: u32,
     pub waker: Option<Waker>,
 }
@@ -93,8 +104,8 @@ pub(crate) enum End {
 pub(crate) enum Effect<B> {
     None,
     Begin(u64),
-    Send(MessageId, B),
-    Drop(Vec<B>),
+    Send(MessageId, Unsent<B>),
+    Drop(Vec<Unsent<B>>),
 }
 
 pub(crate) fn wake(waker: &mut Option<Waker>) {
@@ -111,7 +122,7 @@ impl Incoming {
 }
 
 impl<B> Shared<B> {
-    pub(crate) fn new(role: Role) -> Self {
+    pub(crate) fn new(role: Role, exchanges_max: usize) -> Self {
         let state = State {
             output: Vec::new(),
             driver: None,
@@ -119,6 +130,11 @@ impl<B> Shared<B> {
             outgoing: BTreeMap::new(),
             incoming: BTreeMap::new(),
             last_exchange: 0,
+            exchanges_max,
+            was_used: false,
+            silent_since: None,
+            unsent_since: None,
+            has_detached: false,
             is_retired: false,
             is_closed: false,
         };
@@ -142,7 +158,7 @@ impl<B> Shared<B> {
     /// Fails all exchanges and bodies.
     pub(crate) fn close(&self) {
         let mut state = self.state.lock();
-        (state.is_closed, state.output) = (true, Vec::new());
+        (state.is_closed, state.output, state.unsent_since) = (true, Vec::new(), None);
         state.exchanges.values_mut().for_each(|mailbox| wake(&mut mailbox.waker));
         state.incoming.values_mut().for_each(|body| body.finish(End::Aborted));
         // The exchanges of the proxy own their bodies, and may offer them to another worker.
@@ -179,7 +195,7 @@ impl<B> State<B> {
     }
 
     /// Ends the bodies of an exchange, and returns those that were never read.
-    pub(crate) fn end_bodies(&mut self, exchange: u64) -> Vec<B> {
+    pub(crate) fn end_bodies(&mut self, exchange: u64) -> Vec<Unsent<B>> {
         self.incoming.range_mut(MessageId::all_of(exchange)).for_each(|(_, body)| body.finish(End::Aborted));
         let outgoing = self.outgoing.extract_if(MessageId::all_of(exchange), |_, _| true);
         outgoing.filter_map(|(_, outgoing)| outgoing.stop()).collect()
@@ -188,6 +204,7 @@ impl<B> State<B> {
     /// Applies a frame of the peer. Frames for things that have ended are normal, because the peer learns that later.
     pub(crate) fn receive(&mut self, role: Role, frame: Frame<'_>) -> Result<Effect<B>, ProtocolError> {
         let Frame { kind, id, payload } = frame;
+        self.silent_since = None;
         match kind {
             Kind::Request | Kind::Response => return self.receive_message(role, frame),
             Kind::Credit => return self.receive_credit(id, payload),
@@ -219,8 +236,9 @@ impl<B> State<B> {
                 }
                 return Ok(Effect::Drop(self.end_bodies(id.exchange)));
             }
-            Kind::GoAway if role == Role::Proxy => self.is_retired = true,
+            Kind::GoAway if role == Role::Client => self.is_retired = true,
             Kind::GoAway => return Err(ProtocolError::Unexpected),
+            Kind::Unknown => {}
         }
         Ok(Effect::None)
     }
@@ -229,18 +247,21 @@ impl<B> State<B> {
         let Frame { kind, id, payload } = frame;
         let is_new = role == Role::Worker && kind == Kind::Request;
         if is_new {
-            if self.exchanges.len() + self.outgoing.len() >= WORKER_ENTRIES_MAX {
-                return Err(ProtocolError::Overrun);
-            }
             if self.exchanges.contains_key(&id.exchange) {
                 return Err(ProtocolError::Unexpected);
             }
+            // Visitors who give up at once can cause this, so it must not fail the requests of others.
+            if self.exchanges.len() + self.outgoing.len() >= WORKER_ENTRIES_FACTOR * self.exchanges_max {
+                self.send(Kind::Cancel, id, &[]);
+                return Ok(Effect::None);
+            }
+            self.was_used = true;
             self.exchanges.insert(id.exchange, Mailbox::default());
         }
 
         let mailbox = self.exchanges.get_mut(&id.exchange);
         if let Some(mailbox) = mailbox.filter(|mailbox| !mailbox.is_answered && !mailbox.is_cancelled) {
-            mailbox.is_answered = role == Role::Proxy && kind == Kind::Response;
+            mailbox.is_answered = role == Role::Client && kind == Kind::Response;
             mailbox.has_streams |= payload.first().is_some_and(|byte| Location::decode(*byte) == Location::Sender);
             mailbox.message = Some((kind, id.number, Bytes::copy_from_slice(payload)));
             wake(&mut mailbox.waker);
@@ -268,7 +289,7 @@ impl<B> State<B> {
 
 impl<B> Outgoing<B> {
     /// Wakes the future that sends it, which ends without its entry. Returns the body if there is no such future.
-    fn stop(mut self) -> Option<B> {
+    fn stop(mut self) -> Option<Unsent<B>> {
         wake(&mut self.waker);
         self.body
     }

@@ -1,5 +1,7 @@
 //! Frames: the length of the payload (4 bytes), the kind (1), the number of a message (1), that of its exchange (8), and
 //! the payload. Integers are big-endian. Each side numbers the messages that it sends in an exchange, from 0.
+//!
+//! A frame of an unknown kind is skipped, so later versions can add kinds that the receiver need not understand.
 
 /// Size of a frame without its payload.
 pub const HEADER_SIZE: usize = 14;
@@ -44,6 +46,8 @@ pub enum Kind {
     Cancel = 8,
     /// The worker is stopping. It serves the exchanges that still arrive, and the proxy closes the connection after them.
     GoAway = 9,
+    /// Any other kind.
+    Unknown = 0,
 }
 
 impl Kind {
@@ -91,7 +95,7 @@ impl<'a> Frame<'a> {
     /// Reads the first frame; `None` if it is incomplete.
     ///
     /// # Errors
-    /// If it is too large, or of an unknown kind.
+    /// If it is too large.
     pub fn parse(bytes: &'a [u8]) -> Result<Option<Self>, ProtocolError> {
         let Some((header, rest)) = bytes.split_first_chunk::<HEADER_SIZE>() else { return Ok(None) };
         let [a, b, c, d, kind, number, exchange @ ..] = *header;
@@ -100,7 +104,7 @@ impl<'a> Frame<'a> {
             return Err(ProtocolError::TooLarge);
         }
 
-        let kind = Kind::ALL.into_iter().find(|known| *known as u8 == kind).ok_or(ProtocolError::Malformed)?;
+        let kind = Kind::ALL.into_iter().find(|known| *known as u8 == kind).unwrap_or(Kind::Unknown);
         let id = MessageId { exchange: u64::from_be_bytes(exchange), number };
         Ok(rest.get(..length).map(|payload| Self { kind, id, payload }))
     }

@@ -1,4 +1,9 @@
-//! The start of a connection, in which the proxy proves that it is the proxy.
+//! The start of a connection.
+//!
+//! A server [offers](offer) a channel in HTTP responses. Its client then opens another connection, on which both send
+//! [`PREFACE`]. Whoever can do that could also send the same requests with HTTP.
+//!
+//! A filter takes requests only from the proxy, which has to prove that it is the proxy:
 //!
 //! ```text
 //! proxy ── an HTTP/1.1 request for an upgrade ─────> worker
@@ -18,7 +23,12 @@ use ring::rand::{SecureRandom, SystemRandom};
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// The first bytes of the proxy. No request for a backend has its last header; see [`remove_marker`].
+/// The first bytes of both ends of a channel to a server. They are not HTTP, so no proxy passes them on from its client.
+pub const PREFACE: &[u8] = b"CHANNEL * BIREME/1\r\n\r\n";
+/// The response header with which a server offers a channel.
+const OFFER: HeaderName = HeaderName::from_static("bireme-channel");
+
+/// The first bytes of the proxy for a filter. No request for a backend has its last header; see [`remove_marker`].
 pub const REQUEST: &[u8] =
     b"OPTIONS / HTTP/1.1\r\nhost: filter\r\nconnection: upgrade\r\nupgrade: bireme-filter-v2\r\n\
     bireme-filter-v1: upgrade\r\n\r\n";
@@ -101,7 +111,41 @@ pub fn remove_marker(headers: &mut HeaderMap) {
     headers.remove(MARKER);
 }
 
-/// Runs the proxy's side.
+/// Offers a channel to the client of an HTTP connection, whose port is given.
+///
+/// The port shows a client that the server is at the other end of its own connection, and not behind another proxy.
+pub fn offer(response: &mut HeaderMap, client_port: u16) {
+    response.insert(OFFER, client_port.into());
+}
+
+/// Removes the offer from a response, and returns whether it was for a connection with this local port.
+pub fn take_offer(response: &mut HeaderMap, local_port: impl FnOnce() -> Option<u16>) -> bool {
+    let port = response.remove(OFFER).and_then(|port| port.to_str().ok()?.parse::<u16>().ok());
+    port.is_some() && port == local_port()
+}
+
+/// Runs the client's side with a server.
+pub(crate) async fn connect_to_server(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
+    stream.write_all(PREFACE).await?;
+    read_preface(stream).await
+}
+
+/// Runs a server's side.
+///
+/// # Errors
+/// If the client speaks another protocol, or the connection fails.
+pub async fn accept_client(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
+    read_preface(stream).await?;
+    stream.write_all(PREFACE).await
+}
+
+async fn read_preface(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
+    let mut first = [0; PREFACE.len()];
+    stream.read_exact(&mut first).await?;
+    if first == PREFACE { Ok(()) } else { Err(io::Error::other("the peer does not speak the channel protocol")) }
+}
+
+/// Runs the proxy's side with a filter.
 ///
 /// # Errors
 /// If the peer is no filter, or refuses the proxy.
@@ -135,7 +179,7 @@ pub async fn connect(
     }
 }
 
-/// Runs the worker's side. `caller` has the proxy's public key; without it, every caller is accepted.
+/// Runs a filter's side. `caller` has the proxy's public key; without it, every caller is accepted.
 ///
 /// # Errors
 /// If the caller is refused, or the connection fails.

@@ -4,13 +4,19 @@ use std::fmt;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use http_body::Body;
 
-use crate::body::IncomingBody;
-use crate::frame::{Kind, MessageId, ProtocolError};
-use crate::message::{Head, Location};
+use crate::body::{IncomingBody, Unsent};
+use crate::frame::{Kind, MessageId, PAYLOAD_MAX, ProtocolError};
+use crate::message::{EXTENSION_HEADER_SIZE, Head, Location, Message, encode_prefix};
+use crate::plain::declared_length;
 use crate::state::{End, Incoming, Outgoing, Role, Shared, wake};
+
+/// Time for which a worker's responses wait for those of further requests, to be sent together.
+const BATCH_TIME: Duration = Duration::from_micros(500);
 
 /// The reason why an exchange or one of its bodies cannot go on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -24,6 +30,9 @@ pub enum ExchangeError {
     /// A body has ended early.
     #[error("the body is incomplete")]
     Aborted,
+    /// A body differs from its `Content-Length`.
+    #[error("the body does not have its declared length")]
+    WrongLength,
     /// A message cannot be encoded or decoded.
     #[error(transparent)]
     Protocol(#[from] ProtocolError),
@@ -36,6 +45,8 @@ pub enum Content<B> {
     Empty,
     /// The peer can read this one.
     Offered(B),
+    /// The same, and up to this many bytes that are ready are sent with the head.
+    Pushed(B, usize),
     /// The body that [`Exchange::probe`] has found unread.
     Returned(u8),
 }
@@ -53,7 +64,7 @@ pub enum Received<B> {
 
 /// One side of an exchange. `B` is the type of the bodies that it sends.
 ///
-/// Dropping that of the proxy ends the exchange with all its bodies. Dropping that of the worker does so only before the
+/// Dropping that of the client ends the exchange with all its bodies. Dropping that of the worker does so only before the
 /// final response.
 pub struct Exchange<B> {
     pub(crate) shared: Arc<Shared<B>>,
@@ -77,14 +88,22 @@ impl<B> Exchange<B> {
     ///
     /// # Errors
     /// If the exchange has ended, or the head is too large.
-    pub async fn send(&mut self, head: &Head, body: Content<B>) -> Result<(), ExchangeError> {
+    pub async fn send(&mut self, head: &Head, body: Content<B>) -> Result<(), ExchangeError>
+    where
+        B: Body<Data = Bytes> + Unpin,
+    {
         self.shared.wait_for_room().await;
         let id = MessageId { exchange: self.id, number: self.sent };
         let next = self.sent.checked_add(1).ok_or(ProtocolError::Overrun)?;
-        let (location, body) = match body {
-            Content::Empty => (Location::Nowhere, None),
-            Content::Offered(body) => (Location::Sender, Some(body)),
-            Content::Returned(number) => (Location::Receiver(number), None),
+        let (location, prefix, body) = match body {
+            Content::Empty => (Location::Nowhere, Bytes::new(), None),
+            Content::Offered(body) => (Location::Sender, Bytes::new(), Some(Unsent::new(body))),
+            Content::Pushed(body, limit) => {
+                let length = declared_length(head.headers())?;
+                let (prefix, rest) = Unsent::split_prefix(body, limit.min(room_beside(head)), length);
+                (if rest.is_some() { Location::Sender } else { Location::Nowhere }, prefix, rest)
+            }
+            Content::Returned(number) => (Location::Receiver(number), Bytes::new(), None),
         };
 
         // Declared after the body, so it is released first.
@@ -95,11 +114,14 @@ impl<B> Exchange<B> {
         if state.exchanges.get(&self.id).is_none_or(|mailbox| mailbox.is_cancelled) {
             return Err(ExchangeError::Cancelled);
         }
-        state.send_with(head.kind(), id, |output| head.encode(location, output))?;
+        state.send_with(head.kind(), id, |output| head.encode(location, output).and(encode_prefix(&prefix, output)))?;
         self.sent = next;
 
-        if self.shared.role == Role::Worker && head.kind() == Kind::Response {
-            state.exchanges.entry(self.id).and_modify(|mailbox| mailbox.is_answered = true);
+        if self.shared.role == Role::Client {
+            state.silent_since.get_or_insert_with(Instant::now);
+        } else {
+            state.unsent_since.get_or_insert_with(Instant::now);
+            state.exchanges.entry(self.id).and_modify(|mailbox| mailbox.is_answered |= head.kind() == Kind::Response);
         }
         let replaced =
             body.and_then(|body| state.outgoing.insert(id, Outgoing { body: Some(body), credit: 0, waker: None }));
@@ -108,16 +130,30 @@ impl<B> Exchange<B> {
         Ok(())
     }
 
+    /// Lets the driver go first if responses have waited for long. A worker calls this before it begins a request.
+    pub async fn yield_to_responses(&self) {
+        poll_fn(|context| {
+            if self.shared.state.lock().unsent_since.is_none_or(|since| since.elapsed() < BATCH_TIME) {
+                return Poll::Ready(());
+            }
+            // Unlike `yield_now`, this keeps the order of the waiting requests.
+            context.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await;
+    }
+
     /// Waits for the next message. Dropping the future loses none.
     ///
     /// # Errors
     /// If the exchange has ended, or the message is invalid.
     pub async fn receive(&mut self) -> Result<(Head, Received<B>), ExchangeError> {
         let (kind, number, payload) = poll_fn(|context| self.poll_message(context)).await?;
-        let (head, location) = Head::decode(kind, &payload)?;
-        let body = match location {
-            Location::Nowhere => Received::Empty,
-            Location::Sender => Received::Offered(self.open_body(number)),
+        let Message { head, prefix, rest } = Message::decode(kind, &payload)?;
+        let body = match rest {
+            Location::Nowhere if prefix.is_empty() => Received::Empty,
+            Location::Nowhere => Received::Offered(IncomingBody::complete(self, prefix)),
+            Location::Sender => Received::Offered(self.open_body(number, prefix)),
             Location::Receiver(number) => Received::Returned(self.take_back(number).ok_or(ProtocolError::Unexpected)?),
         };
         Ok((head, body))
@@ -129,7 +165,17 @@ impl<B> Exchange<B> {
         let mut state = self.shared.state.lock();
         let body = state.outgoing.get_mut(&id)?.body.take()?;
         state.outgoing.remove(&id);
-        Some(body)
+        Some(body.into_inner())
+    }
+
+    /// Ends a client's exchange after its response. The request's body goes on until the worker wants no more of it.
+    pub(crate) fn finish(self) {
+        let mut state = self.shared.state.lock();
+        state.exchanges.remove(&self.id);
+        state.has_detached |= state.outgoing.contains_key(&MessageId { exchange: self.id, number: 0 });
+        if state.is_retired {
+            wake(&mut state.driver);
+        }
     }
 
     /// Whether a body of the peer is still in use.
@@ -138,7 +184,7 @@ impl<B> Exchange<B> {
         self.shared.state.lock().incoming.range(MessageId::all_of(self.id)).next().is_some()
     }
 
-    fn poll_message(&self, context: &Context<'_>) -> Poll<Result<(Kind, u8, Bytes), ExchangeError>> {
+    pub(crate) fn poll_message(&self, context: &Context<'_>) -> Poll<Result<(Kind, u8, Bytes), ExchangeError>> {
         let mut state = self.shared.state.lock();
         let is_closed = state.is_closed;
         let Some(mailbox) = state.exchanges.get_mut(&self.id).filter(|mailbox| !mailbox.is_cancelled) else {
@@ -156,13 +202,24 @@ impl<B> Exchange<B> {
         }
     }
 
-    fn open_body(&self, number: u8) -> IncomingBody<B> {
+    fn open_body(&self, number: u8, prefix: Bytes) -> IncomingBody<B> {
         let id = MessageId { exchange: self.id, number };
         let mut state = self.shared.state.lock();
         let end = state.is_closed.then_some(End::Aborted);
         state.incoming.insert(id, Incoming { end, ..Incoming::default() });
-        IncomingBody::new(Arc::clone(&self.shared), id)
+        IncomingBody::new(Arc::clone(&self.shared), id, prefix)
     }
+}
+
+/// Returns the number of bytes of a body that are sure to fit into the frame of a head.
+fn room_beside(head: &Head) -> usize {
+    /// More than a URI, a method and the framing of a start line take.
+    const START_LINE_MAX: usize = 66 << 10;
+    /// The two lengths of a field.
+    const FIELD_OVERHEAD: usize = 8;
+
+    let fields = head.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + FIELD_OVERHEAD);
+    PAYLOAD_MAX.saturating_sub(START_LINE_MAX + EXTENSION_HEADER_SIZE + fields.sum::<usize>())
 }
 
 impl<B> Drop for Exchange<B> {

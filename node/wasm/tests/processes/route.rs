@@ -1,4 +1,4 @@
-//! A route with filters: the real proxy and real workers, in front of a backend for tests.
+//! A route with or without filters: the real proxy and real workers, in front of a backend for tests.
 
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use filter_protocol::handshake;
 use futures::StreamExt;
 use http::{HeaderMap, Request, Response, StatusCode, Version};
 use http_body::Frame;
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
+use http_channel::handshake;
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper::service::service_fn;
@@ -34,9 +34,9 @@ const ANY_PORT: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, 0);
 /// Longest time for one test.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
-pub(super) type TestBody = BoxBody<Bytes, Infallible>;
+pub(crate) type TestBody = BoxBody<Bytes, Infallible>;
 
-pub(super) fn run(test: impl Future<Output = ()>) {
+pub(crate) fn run(test: impl Future<Output = ()>) {
     // The clients, the proxy and the backend all have their sockets in this process.
     let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max).unwrap();
@@ -45,25 +45,25 @@ pub(super) fn run(test: impl Future<Output = ()>) {
     runtime.block_on(async { tokio::time::timeout(TIMEOUT, Box::pin(test)).await.unwrap() });
 }
 
-pub(super) async fn until(mut condition: impl FnMut() -> bool) {
+pub(crate) async fn until(mut condition: impl FnMut() -> bool) {
     while !condition() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
 /// A body whose length is declared.
-pub(super) fn sized(data: impl Into<Bytes>) -> TestBody {
+pub(crate) fn sized(data: impl Into<Bytes>) -> TestBody {
     Full::new(data.into()).boxed()
 }
 
 /// A body whose length is not declared.
-pub(super) fn chunked(data: impl Into<Bytes>, trailers: Option<HeaderMap>) -> TestBody {
+pub(crate) fn chunked(data: impl Into<Bytes>, trailers: Option<HeaderMap>) -> TestBody {
     let frames = [Frame::data(data.into())].into_iter().chain(trailers.map(Frame::trailers));
     BodyExt::boxed(StreamBody::new(futures::stream::iter(frames.map(Ok))))
 }
 
 /// Returns a request that selects a case of the guest. `line` has its method and path.
-pub(super) fn request(line: &str, case: &str, body: TestBody) -> Request<TestBody> {
+pub(crate) fn request(line: &str, case: &str, body: TestBody) -> Request<TestBody> {
     let (method, path) = line.split_once(' ').unwrap();
     Request::builder()
         .method(method)
@@ -75,15 +75,15 @@ pub(super) fn request(line: &str, case: &str, body: TestBody) -> Request<TestBod
 }
 
 /// The worker of a filter.
-pub(super) struct Filter {
-    pub(super) worker: Worker,
-    pub(super) address: SocketAddr,
+pub(crate) struct Filter {
+    pub(crate) worker: Worker,
+    pub(crate) address: SocketAddr,
     link: Link,
     _env: TestEnv,
 }
 
 impl Filter {
-    pub(super) fn start(adjust: impl FnOnce(&mut WorkerSpec)) -> Self {
+    pub(crate) fn start(adjust: impl FnOnce(&mut WorkerSpec)) -> Self {
         let (env, port) = (TestEnv::new(), reserve_port());
         let mut spec = WorkerSpec { port: Some(port), addresses: vec![Ipv4Addr::LOCALHOST.into()], ..spec(GUEST) };
         adjust(&mut spec);
@@ -91,20 +91,20 @@ impl Filter {
         Self { worker, address: (Ipv4Addr::LOCALHOST, port).into(), link, _env: env }
     }
 
-    pub(super) fn metrics(&self) -> Box<WasmMetrics> {
+    pub(crate) fn metrics(&self) -> Box<WasmMetrics> {
         crate::http::metrics(&self.link)
     }
 }
 
 /// Passes connections on to a worker, and counts their bytes.
-pub(super) struct Relay {
-    pub(super) address: SocketAddr,
-    pub(super) bytes: Arc<AtomicUsize>,
-    pub(super) handshakes: Arc<AtomicUsize>,
+pub(crate) struct Relay {
+    pub(crate) address: SocketAddr,
+    pub(crate) bytes: Arc<AtomicUsize>,
+    pub(crate) handshakes: Arc<AtomicUsize>,
 }
 
 impl Relay {
-    pub(super) async fn start(worker: SocketAddr) -> Self {
+    pub(crate) async fn start(worker: SocketAddr) -> Self {
         let listener = TcpListener::bind(ANY_PORT).await.unwrap();
         let relay = Self { address: listener.local_addr().unwrap(), bytes: Arc::default(), handshakes: Arc::default() };
         let (bytes, handshakes) = (Arc::clone(&relay.bytes), Arc::clone(&relay.handshakes));
@@ -137,14 +137,14 @@ async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin,
 }
 
 /// The state of the backend. It echoes requests, except at the paths `/events`, `/held` and `/upgrade`.
-pub(super) struct Backend {
+pub(crate) struct Backend {
     requests: AtomicUsize,
     /// Each permit lets one request for `/held` go on.
-    pub(super) releases: Semaphore,
+    pub(crate) releases: Semaphore,
 }
 
 impl Backend {
-    pub(super) fn requests(&self) -> usize {
+    pub(crate) fn requests(&self) -> usize {
         self.requests.load(Ordering::Relaxed)
     }
 
@@ -187,30 +187,30 @@ impl Backend {
 
 /// The settings of a route.
 #[derive(Clone, Copy)]
-pub(super) struct Settings<'a> {
-    pub(super) namespace: &'a str,
+pub(crate) struct Settings<'a> {
+    pub(crate) namespace: &'a str,
     /// The annotation with the filters, which all have the Service `filter`.
-    pub(super) filters: &'a str,
+    pub(crate) filters: &'a str,
     /// An annotation of ingress-nginx.
-    pub(super) option: Option<(&'a str, &'a str)>,
-    pub(super) backend_protocol: &'a str,
+    pub(crate) option: Option<(&'a str, &'a str)>,
+    pub(crate) backend_protocol: &'a str,
     /// The address of another backend than that for tests.
-    pub(super) backend: Option<SocketAddr>,
+    pub(crate) backend: Option<SocketAddr>,
 }
 
-pub(super) const USUAL: Settings<'_> =
+pub(crate) const USUAL: Settings<'_> =
     Settings { namespace: "shop", filters: "filter", option: None, backend_protocol: "http", backend: None };
 
 /// A proxy with one route.
-pub(super) struct Route {
-    pub(super) proxy: Proxy,
-    pub(super) backend: Arc<Backend>,
-    pub(super) backend_address: SocketAddr,
+pub(crate) struct Route {
+    pub(crate) proxy: Proxy,
+    pub(crate) backend: Arc<Backend>,
+    pub(crate) backend_address: SocketAddr,
     listener: Listener,
 }
 
 impl Route {
-    pub(super) async fn start(endpoints: &[SocketAddr], settings: Settings<'_>) -> Self {
+    pub(crate) async fn start(endpoints: &[SocketAddr], settings: Settings<'_>) -> Self {
         let backend = Arc::new(Backend { requests: AtomicUsize::new(0), releases: Semaphore::new(0) });
         let socket = TcpListener::bind(ANY_PORT).await.unwrap();
         let (backend_address, state) = (socket.local_addr().unwrap(), Arc::clone(&backend));
@@ -236,7 +236,7 @@ impl Route {
     }
 
     /// Replaces the route, whose filter gets these endpoints.
-    pub(super) fn change(&self, endpoints: &[SocketAddr], settings: Settings<'_>) {
+    pub(crate) fn change(&self, endpoints: &[SocketAddr], settings: Settings<'_>) {
         let mut objects = Objects::default();
         let backend = [settings.backend.unwrap_or(self.backend_address)];
         for (name, endpoints) in [("filter", endpoints), ("web", &backend)] {
@@ -262,12 +262,12 @@ impl Route {
         self.proxy.set_tables(ingress::routing_tables(&objects, &Metrics::default()));
     }
 
-    pub(super) async fn connect(&self) -> TcpStream {
+    pub(crate) async fn connect(&self) -> TcpStream {
         TcpStream::connect(self.listener.address).await.unwrap()
     }
 
     /// Sends a request over a new connection.
-    pub(super) async fn send(&self, request: Request<TestBody>) -> Response<Incoming> {
+    pub(crate) async fn send(&self, request: Request<TestBody>) -> Response<Incoming> {
         let stream = TokioIo::new(self.connect().await);
         if request.version() == Version::HTTP_2 {
             let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await.unwrap();
@@ -280,13 +280,13 @@ impl Route {
     }
 
     /// Returns the whole response to a request.
-    pub(super) async fn fetch(&self, request: Request<TestBody>) -> Response<Bytes> {
+    pub(crate) async fn fetch(&self, request: Request<TestBody>) -> Response<Bytes> {
         let (head, body) = self.send(request).await.into_parts();
         Response::from_parts(head, body.collect().await.unwrap().to_bytes())
     }
 
     /// Checks the status of the response to a GET request, and that its body contains a text.
-    pub(super) async fn expect(&self, path: &str, case: &str, status: u16, text: &str) {
+    pub(crate) async fn expect(&self, path: &str, case: &str, status: u16, text: &str) {
         let response = self.fetch(request(&format!("GET {path}"), case, sized(""))).await;
         let body = String::from_utf8_lossy(response.body());
         assert!(

@@ -1,0 +1,111 @@
+//! The buffers of a request's body. They fill outside of the guest's turns, so the ledger has to make room in advance.
+//!
+//! An upload that waits holds what its client may send unasked. One that flows also holds what the guest has not read yet,
+//! and what its response cannot send yet.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Request;
+use http_body::{Body, Frame, SizeHint};
+use http_body_util::BodyExt;
+use http_util::client_socket::SocketOptions;
+use tokio::time::{Sleep, sleep};
+use wasm_host::memory_budget::{MemoryBudget, UploadCharge, UploadPhase};
+use wasmtime_wasi_http::Error;
+
+use super::request::Incoming;
+
+/// Bytes of a body that need no charge.
+const SMALL_BYTES: u64 = 16 << 10;
+
+/// Charge of an upload that waits, if it is that long, and the further one of an upload that flows.
+const WAITING_BYTES: u64 = 192 << 10;
+const FLOWING_BYTES: usize = 512 << 10;
+
+/// Size of a socket's receive buffer while several uploads are in progress. The kernel doubles it.
+const RECEIVE_BUFFER_BYTES: usize = 96 << 10;
+
+/// Interval in which an upload checks whether memory has become free.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+fn is_small(body: &Incoming) -> bool {
+    body.size_hint().upper().is_some_and(|length| length <= SMALL_BYTES)
+}
+
+/// Charges a request of an HTTP client for the body that it has declared; `None` if there is no room for that.
+pub(super) fn admit(
+    request: Request<Incoming>,
+    budget: &Arc<MemoryBudget>,
+    socket: &SocketOptions,
+) -> Option<Request<Incoming>> {
+    if is_small(request.body()) || !budget.is_limited() {
+        return Some(request);
+    }
+    // With cgroup v2, the kernel's buffers count against the limit, and each would grow to megabytes.
+    if budget.has_uploads()
+        && let Err(error) = socket.limit_received(RECEIVE_BUFFER_BYTES)
+    {
+        tracing::debug!(%error, "cannot limit the receive buffer of an upload");
+    }
+
+    // A body without a length is often a stream with little to send.
+    let Some(length) = request.body().size_hint().exact() else { return Some(request) };
+    let charge = budget.charge_upload(UploadPhase::Waiting, usize::try_from(length.min(WAITING_BYTES)).ok()?)?;
+    Some(request.map(|body| {
+        let body = body.map_err(move |error| {
+            let _owned_by_the_body = &charge;
+            error
+        });
+        body.boxed_unsync()
+    }))
+}
+
+/// Makes a body pause after its first bytes, until there is room for its buffers.
+pub(super) fn pace(body: Incoming, budget: &Arc<MemoryBudget>) -> Incoming {
+    if is_small(&body) || !budget.is_limited() {
+        return body;
+    }
+    PacedBody { body, budget: Arc::clone(budget), received: 0, charge: None, recheck: None }.boxed_unsync()
+}
+
+struct PacedBody {
+    body: Incoming,
+    budget: Arc<MemoryBudget>,
+    received: u64,
+    charge: Option<UploadCharge>,
+    recheck: Option<Pin<Box<Sleep>>>,
+}
+
+impl Body for PacedBody {
+    type Data = Bytes;
+    type Error = Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
+        while self.charge.is_none() && self.received > SMALL_BYTES && !is_small(&self.body) {
+            if let Some(recheck) = &mut self.recheck {
+                ready!(recheck.as_mut().poll(cx));
+            }
+            self.charge = self.budget.charge_upload(UploadPhase::Flowing, FLOWING_BYTES);
+            self.recheck = self.charge.is_none().then(|| Box::pin(sleep(RECHECK_INTERVAL)));
+        }
+
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        match &frame {
+            Some(Ok(frame)) => self.received += frame.data_ref().map_or(0, |data| data.len() as u64),
+            Some(Err(_)) | None => (self.charge, self.received) = (None, 0),
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
