@@ -13,6 +13,7 @@ pub(crate) mod objects;
 pub(crate) mod plugin;
 pub(crate) mod pods;
 pub(crate) mod process;
+pub(crate) mod servers;
 pub(crate) mod table;
 pub(crate) mod target;
 pub(crate) mod watchers;

@@ -4,14 +4,13 @@
 
 mod bare_proxy;
 
-use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::net::{SocketAddr, TcpListener};
+use std::process::{Command, Stdio};
 
 use crate::common::measured_binary;
 use crate::common::pods::Kind;
 use crate::common::process::free_address;
+use crate::common::servers::{Server, reverse_proxy, start_nginx, upstream, wait_for};
 use crate::headline::IngressNode;
 use crate::support::images::Images;
 
@@ -20,9 +19,6 @@ const ROUNDS: usize = 5;
 /// Options of `wrk` for clients that keep their connections, and for those that open one for each request.
 const KEEP_ALIVE: &[&str] = &["--duration", "2s"];
 const NEW_CONNECTIONS: &[&str] = &["--duration", "1s", "--header", "Connection: close"];
-/// Tries to reach a server that is starting, and the wait between them.
-const START_TRIES: usize = 200;
-const START_RETRY: Duration = Duration::from_millis(25);
 
 /// The figures of one round, or the medians of all.
 struct Figures {
@@ -56,8 +52,8 @@ fn compare() -> anyhow::Result<()> {
     bare_command.args(["ingress", "serve-bare", &bare.to_string(), &direct.to_string()]);
     let _servers = [
         start_nginx(&folder.path().join("upstream"), &upstream(direct)),
-        start_nginx(&folder.path().join("proxy"), &reverse_proxy(nginx, direct)),
-        Server { process: bare_command.spawn()?, prefix: None },
+        start_nginx(&folder.path().join("proxy"), &reverse_proxy(nginx, direct, "")),
+        Server::start(&mut bare_command),
     ];
     [direct, nginx, bare].into_iter().for_each(wait_for);
     tasks.block_on(node.route_to(direct))?;
@@ -94,65 +90,6 @@ fn print_table(direct: &Figures, rounds: &[[Figures; 3]]) {
         );
     }
     println!("The figures of the proxies are medians of {ROUNDS} rounds.");
-}
-
-/// A server that runs until it is dropped.
-struct Server {
-    process: Child,
-    /// The folder of nginx, if it is one.
-    prefix: Option<PathBuf>,
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        // Killing the parent of nginx would leave its workers behind.
-        let stop = self.prefix.as_deref().map(|prefix| nginx_command(prefix).args(["-s", "stop"]).status().unwrap());
-        if !stop.is_some_and(|status| status.success()) {
-            self.process.kill().unwrap();
-        }
-        self.process.wait().unwrap();
-    }
-}
-
-fn wait_for(address: SocketAddr) {
-    let is_up = |_| TcpStream::connect(address).inspect_err(|_| std::thread::sleep(START_RETRY)).is_ok();
-    assert!((0..START_TRIES).any(is_up), "no server has started at {address}");
-}
-
-fn nginx_command(prefix: &Path) -> Command {
-    let mut command = Command::new("nginx");
-    command.arg("-p").arg(prefix).args(["-c", "nginx.conf", "-e", "stderr"]);
-    command
-}
-
-/// Starts nginx with one worker a core.
-fn start_nginx(folder: &Path, server: &str) -> Server {
-    std::fs::create_dir_all(folder).unwrap();
-    let temporary =
-        ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|kind| format!("{kind}_temp_path {kind};\n"));
-    let configuration = format!(
-        "daemon off; worker_processes auto; pid pid; error_log stderr crit;\nevents {{ worker_connections 4096; multi_accept on; }}\n\
-         http {{ access_log off; keepalive_requests 1000000000;\n{}{server} }}\n",
-        temporary.concat(),
-    );
-    std::fs::write(folder.join("nginx.conf"), configuration).unwrap();
-    Server { process: nginx_command(folder).spawn().expect("nginx is needed"), prefix: Some(folder.to_owned()) }
-}
-
-fn upstream(address: SocketAddr) -> String {
-    format!("server {{ listen {address} reuseport backlog=4096; location / {{ return 200 'hello, world'; }} }}")
-}
-
-/// The configuration that ingress-nginx makes, without its Lua scripts and its access log.
-fn reverse_proxy(address: SocketAddr, upstream: SocketAddr) -> String {
-    format!(
-        "upstream web {{ server {upstream}; keepalive 320; keepalive_requests 1000000000; }}\n\
-         server {{ listen {address} reuseport backlog=4096; location / {{\n\
-         proxy_pass http://web; proxy_http_version 1.1; proxy_set_header Connection ''; proxy_set_header Host $host;\n\
-         proxy_set_header X-Real-IP $remote_addr; proxy_set_header X-Forwarded-For $remote_addr;\n\
-         proxy_set_header X-Forwarded-Host $host; proxy_set_header X-Forwarded-Port $server_port;\n\
-         proxy_set_header X-Forwarded-Proto $scheme; proxy_set_header X-Forwarded-Scheme $scheme; }} }}"
-    )
 }
 
 fn measure(address: SocketAddr) -> Figures {

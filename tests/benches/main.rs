@@ -21,6 +21,7 @@ mod images;
 mod ingress;
 mod members;
 mod policies;
+mod requests;
 mod routes;
 mod sandbox;
 mod scheduler;
@@ -32,7 +33,7 @@ mod workloads;
 /// The entry point of a benchmark, which gets the arguments after its name.
 type Benchmark = fn(&[String]) -> anyhow::Result<()>;
 
-const BENCHMARKS: [(&str, Benchmark); 18] = [
+const BENCHMARKS: [(&str, Benchmark); 19] = [
     ("api", api::run),
     ("authorization", |options| without_options(options, authorization::run)),
     ("cluster", cluster::run),
@@ -44,6 +45,7 @@ const BENCHMARKS: [(&str, Benchmark); 18] = [
     ("ingress", ingress::run),
     ("members", members::run),
     ("policies", |options| without_options(options, policies::run)),
+    ("requests", requests::run),
     ("routes", routes::run),
     ("sandbox", sandbox::run),
     ("scheduler", |options| without_options(options, scheduler::run)),

@@ -20,7 +20,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// A running node with ports for its Ingress proxy.
 pub(crate) struct IngressNode {
-    pub(super) node: Node,
+    pub(crate) node: Node,
     /// Address of the proxy for plain HTTP.
     pub(crate) proxy: SocketAddr,
     /// The node's address among its pods. A backend listens there, because endpoints cannot be on loopback.

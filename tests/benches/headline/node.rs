@@ -30,10 +30,10 @@ const REST: Duration = Duration::from_secs(3);
 const IDLE: Duration = Duration::from_mins(1);
 
 /// A running cluster of one node. The fields are dropped in this order.
-pub(super) struct Node {
-    pub(super) pods: Pods,
-    cluster: Cluster,
-    pub(super) dir: ClusterDir,
+pub(crate) struct Node {
+    pub(crate) pods: Pods,
+    pub(crate) cluster: Cluster,
+    pub(crate) dir: ClusterDir,
 }
 
 impl Node {
