@@ -107,7 +107,8 @@ impl<T: Send + 'static> RewindableStore<T> {
         self.snapshot.is_some()
     }
 
-    /// Returns the instance to its snapshot, after calls that have all returned.
+    /// Returns the instance to its snapshot, after calls that have all returned. [`RewindableStore::protect`] must follow
+    /// before the next call.
     ///
     /// # Errors
     /// The store has been dropped. Its memories come with the reason, if another instance can use them.
@@ -126,6 +127,20 @@ impl<T: Send + 'static> RewindableStore<T> {
         }
         self.memories.restore()?;
         snapshot.handles.restore(&mut self.store).await
+    }
+
+    /// Whether [`RewindableStore::protect`] has nothing to do.
+    pub fn is_protected(&self) -> bool {
+        self.memories.is_protected()
+    }
+
+    /// Makes the pages trap again by which the memories had grown. That flushes the TLB, in a virtual machine often all of
+    /// it, so it is cheaper for several stores in a row.
+    ///
+    /// # Errors
+    /// The system call failed, and the store must be dropped.
+    pub fn protect(&mut self) -> Result<(), RewindError> {
+        Ok(self.memories.protect()?)
     }
 
     /// Returns the bytes of the pages that rewinding has kept resident.

@@ -135,7 +135,8 @@ impl Server {
 
     fn check_out(&mut self) -> (RewindableStore<Host>, Instance) {
         let Coverage { rewound, rewound_with_handles, recycled, new } = &mut self.coverage;
-        if let Some((store, instance, had_handles)) = self.idle.take() {
+        if let Some((mut store, instance, had_handles)) = self.idle.take() {
+            store.protect().unwrap();
             *if had_handles { rewound_with_handles } else { rewound } += 1;
             return (store, instance);
         }

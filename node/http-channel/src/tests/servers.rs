@@ -155,3 +155,26 @@ async fn a_silent_server_gets_no_further_requests_and_another_protocol_none() {
     }
     assert!(requests < 100, "the channel took {requests} requests");
 }
+
+#[tokio::test]
+async fn a_driver_that_is_interrupted_again_and_again_loses_nothing() {
+    let (proxy, _running, mut stream) = proxy();
+    let (_connection, mut driver) = Connection::<TestBody>::of_server();
+    tokio::spawn(async move {
+        let echo = |mut exchange: Exchange<TestBody>| {
+            tokio::spawn(async move {
+                let body = content(exchange.receive_request().await.unwrap()).await;
+                exchange.respond(&Method::POST, Response::new(Full::new(body).boxed_unsync())).await.unwrap();
+            });
+        };
+        while driver.run(&mut stream, echo).now_or_never().is_none() {
+            tokio::task::yield_now().await;
+        }
+    });
+
+    let echoed = async |size| content(proxy.begin().unwrap().request(post(full(size))).await.unwrap()).await;
+    let sizes = [1, 20_000, 300_000];
+    for (body, size) in futures::future::join_all(sizes.map(&echoed)).await.into_iter().zip(sizes) {
+        assert!(body == content(full(size)).await, "{size} bytes");
+    }
+}

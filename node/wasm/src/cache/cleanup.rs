@@ -47,8 +47,8 @@ impl Cache {
         self.path(digest).exists()
     }
 
-    /// Removes the code of all other artifacts and of their templates, code for another release or processor, and unfinished files of
-    /// processes that have ended. Running workers keep their code. Returns the bytes freed.
+    /// Removes the code of all other artifacts and of their templates, code for another release or processor, and
+    /// unfinished files of processes that have ended. Running workers keep their code. Returns the bytes freed.
     ///
     /// # Errors
     /// The directory cannot be read, or a file cannot be removed.

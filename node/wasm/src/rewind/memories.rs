@@ -110,6 +110,15 @@ impl Memories {
         self.all.iter_mut().try_for_each(Memory::restore)
     }
 
+    pub(super) fn is_protected(&self) -> bool {
+        self.all.iter().all(|memory| memory.mapping.is_protected())
+    }
+
+    /// Makes the pages inaccessible that restoring has removed.
+    pub(super) fn protect(&self) -> io::Result<()> {
+        self.all.iter().try_for_each(|memory| memory.mapping.protect())
+    }
+
     /// Brings the lists of anonymous pages up to date.
     fn scan(&mut self) -> io::Result<()> {
         let faults = page_faults()?;
@@ -134,7 +143,7 @@ impl Memories {
             memory.saved_size = memory.minimum;
             memory.saved_pages.clear();
         }
-        self.restore().ok()?;
+        self.restore().and_then(|()| self.protect()).ok()?;
         Some(SpareMemories(self.all))
     }
 }
@@ -214,6 +223,7 @@ impl Memory {
 
         released.into_iter().try_for_each(|range| mapping.release(range))?;
         mapping.release(TRACKED_MAX.min(mapping.size())..mapping.size())?;
-        mapping.resize(self.saved_size)
+        mapping.shrink(self.saved_size);
+        Ok(())
     }
 }

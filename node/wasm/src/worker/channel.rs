@@ -52,7 +52,7 @@ pub(super) async fn serve<S: HttpServer>(
         let mut task = client.server.tasks().spawn_on(run(channel, Arc::clone(&client), stopped), placement.runtime());
         let moving = async {
             while lifetime.wait_for_check(&client).await {
-                if placement.rebalance() {
+                if placement.rebalance().await {
                     return true;
                 }
             }

@@ -26,6 +26,12 @@ use crate::sys;
 /// Time after its last two requests for which a server counts as busy, and for which it keeps what a request has left.
 const BUSY_TIME: Duration = Duration::from_secs(5);
 
+/// Number of rewound instances that are protected together, if requests follow each other within the interval, and an
+/// instance keeps at most that many bytes.
+const PROTECTED_TOGETHER: usize = 8;
+const BATCH_INTERVAL: Duration = Duration::from_millis(5);
+const BATCH_RESIDENT_MAX: usize = 512 << 10;
+
 /// Idle instances of one guest in a shared worker.
 const SHARED_WORKER_IDLE_MAX: usize = 4;
 
@@ -267,7 +273,8 @@ impl InstancePool {
 
         let index = match self.reuse {
             Reuse::PerConnection => instances.iter().position(|(_, instance)| instance.connection == connection),
-            Reuse::PerRequest | Reuse::Requests(_) => instances.len().checked_sub(1),
+            Reuse::Requests(_) => instances.len().checked_sub(1),
+            Reuse::PerRequest => self.choose_protected(instances, *requests),
         };
         let instance = index.and_then(|index| instances.remove(index));
         if instance.is_none() {
@@ -276,6 +283,34 @@ impl InstancePool {
             instances.drain(..surplus);
         }
         instance.map(|(_, instance)| instance)
+    }
+
+    /// Returns the position of the latest rewound instance that can run; `None` if another one should be created first.
+    fn choose_protected(
+        &self,
+        instances: &mut VecDeque<(Instant, Instance)>,
+        requests: [Option<Instant>; 2],
+    ) -> Option<usize> {
+        if let Some(index) = instances.iter().rposition(|(_, instance)| instance.store.is_protected()) {
+            return Some(index);
+        }
+
+        let (_, latest) = instances.back()?;
+        let should_wait = instances.len() < PROTECTED_TOGETHER
+            && !self.limits.is_shared
+            && requests[0].zip(requests[1]).is_some_and(|(last, before)| last - before < BATCH_INTERVAL)
+            && latest.store.resident_bytes() <= BATCH_RESIDENT_MAX
+            && self.stores.budget.has_room_for(PROTECTED_TOGETHER);
+        if should_wait {
+            return None;
+        }
+
+        // Older ones are left to expire.
+        let mut batch = instances.split_off(instances.len().saturating_sub(PROTECTED_TOGETHER));
+        batch.retain_mut(|(_, instance)| instance.store.protect().inspect_err(log_failure).is_ok());
+        let index = batch.len().checked_sub(1).map(|last| instances.len() + last);
+        instances.append(&mut batch);
+        index
     }
 
     /// Returns an instance after a request that has returned, and keeps as much of it as the next can use.

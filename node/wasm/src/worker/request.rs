@@ -167,7 +167,7 @@ impl RequestHandler {
     async fn respond(
         self: &Arc<Self>,
         connection: ConnectionId,
-        mut request: Request<Incoming>,
+        request: Request<Incoming>,
         response_state: &Arc<ResponseState>,
     ) -> ClientResponse {
         let deadline = Deadline::start(self.timeout);
@@ -180,16 +180,12 @@ impl RequestHandler {
         deadline.record_progress();
 
         let checkout = self.instances.check_out(connection, self.queue.running(), priority);
-        let account = Arc::clone(&checkout.account);
+        let (account, budget) = (Arc::clone(&checkout.account), &self.instances.stores.budget);
         let (sender, mut guest_response) = oneshot::channel();
-        // The caller of a nested request holds the memory that it would wait for.
-        if priority != Priority::Nested {
-            request = request.map(|body| upload::pace(body, &self.instances.stores.budget));
-        }
         let guest_request = GuestRequest {
             connection,
             checkout,
-            request: request.map(|body| deadline.watch(body)),
+            request: request.map(|body| deadline.watch(upload::pace(body, priority, budget))),
             description: description.clone(),
             response: Arc::clone(response_state),
         };
@@ -222,15 +218,10 @@ impl RequestHandler {
             },
         };
         // The guest may still be writing the body.
-        let task = wait.task.take();
+        let task = wait.task.take().inspect(|_| account.mark_responded());
 
         match received {
-            Ok(response) => {
-                if task.is_some() {
-                    account.mark_responded();
-                }
-                (RequestOutcome::Answered, response)
-            }
+            Ok(response) => (RequestOutcome::Answered, response),
             Err(NoResponse::Error(error)) => {
                 task.iter().filter(|_| !self.finishes_requests).for_each(JoinHandle::abort);
                 if early.outcome.is_none_or(|outcome| outcome == GuestOutcome::Returned) {
@@ -327,6 +318,7 @@ impl RequestHandler {
             Some(instance) => instance,
             None => slot.insert(self.instances.instantiate(connection, account).await?),
         };
+        assert!(instance.store.is_protected(), "the pool has returned an instance whose memories do not trap");
         let outgoing = &mut instance.store.data_mut().outgoing;
         outgoing.set_trace(TraceContext::extract(request.headers()));
         outgoing.next = request.extensions_mut().remove();

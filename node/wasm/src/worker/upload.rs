@@ -14,7 +14,7 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
 use http_util::client_socket::SocketOptions;
 use tokio::time::{Sleep, sleep};
-use wasm_host::memory_budget::{MemoryBudget, UploadCharge, UploadPhase};
+use wasm_host::memory_budget::{MemoryBudget, Priority, UploadCharge, UploadPhase};
 use wasmtime_wasi_http::Error;
 
 use super::request::Incoming;
@@ -65,8 +65,9 @@ pub(super) fn admit(
 }
 
 /// Makes a body pause after its first bytes, until there is room for its buffers.
-pub(super) fn pace(body: Incoming, budget: &Arc<MemoryBudget>) -> Incoming {
-    if is_small(&body) || !budget.is_limited() {
+pub(super) fn pace(body: Incoming, priority: Priority, budget: &Arc<MemoryBudget>) -> Incoming {
+    // The caller of a nested request holds the memory that it would wait for.
+    if is_small(&body) || priority == Priority::Nested || !budget.is_limited() {
         return body;
     }
     PacedBody { body, budget: Arc::clone(budget), received: 0, charge: None, recheck: None }.boxed_unsync()

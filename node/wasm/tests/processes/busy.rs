@@ -98,6 +98,6 @@ pub(crate) fn instances_are_rewound() {
             assert_eq!(post(port, "/count", ""), (200, "1".to_owned()));
         }
         let created = metrics(&link).instances_made;
-        assert!(created <= REQUESTS / 20, "{guest} has needed {created} instances");
+        assert!(created <= REQUESTS / 10, "{guest} has needed {created} instances");
     }
 }

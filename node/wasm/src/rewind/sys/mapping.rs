@@ -22,6 +22,8 @@ pub(in crate::rewind) struct Mapping {
     capacity: usize,
     guard: usize,
     size: AtomicUsize,
+    /// The size in whole pages, or more between [`Mapping::shrink`] and [`Mapping::protect`].
+    accessible: AtomicUsize,
     /// The initial data, of which the mapping has a copy-on-write view. All other bytes start as zeros.
     image: OnceLock<MemoryImage>,
 }
@@ -44,7 +46,7 @@ impl Mapping {
         }
 
         let base = start.cast::<u8>().wrapping_add(guard);
-        let mapping = Self { base, capacity, guard, size: AtomicUsize::new(0), image: OnceLock::new() };
+        let mapping = Self { base, capacity, guard, size: 0.into(), accessible: 0.into(), image: OnceLock::new() };
         mapping.resize(size)?;
         Ok(mapping)
     }
@@ -67,7 +69,7 @@ impl Mapping {
         if size > self.capacity {
             return Err(Errno::ENOMEM.into());
         }
-        let [old, new] = [self.size(), size].map(|bytes| bytes.next_multiple_of(page_size()));
+        let (old, new) = (self.accessible.load(Ordering::Relaxed), size.next_multiple_of(page_size()));
         if old != new {
             let protection = if new > old { libc::PROT_READ | libc::PROT_WRITE } else { libc::PROT_NONE };
             let start = self.base.wrapping_add(old.min(new)).cast();
@@ -75,7 +77,23 @@ impl Mapping {
             Errno::result(unsafe { libc::mprotect(start, old.abs_diff(new), protection) })?;
         }
         self.size.store(size, Ordering::Relaxed);
+        self.accessible.store(new, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Lowers the size, but leaves the pages beyond it accessible.
+    pub(in crate::rewind) fn shrink(&self, size: usize) {
+        self.size.fetch_min(size, Ordering::Relaxed);
+    }
+
+    /// Whether accesses beyond the size fault.
+    pub(in crate::rewind) fn is_protected(&self) -> bool {
+        self.accessible.load(Ordering::Relaxed) == self.size().next_multiple_of(page_size())
+    }
+
+    /// Makes accesses beyond the size fault.
+    pub(in crate::rewind) fn protect(&self) -> io::Result<()> {
+        self.resize(self.size())
     }
 
     /// Returns pages to the kernel, which gives them their initial contents.
@@ -134,7 +152,8 @@ unsafe impl MemoryCreator for MemoryAllocator {
     }
 }
 
-// SAFETY: accesses beyond the size fault, up to the end of the guard. The base moves only beyond the capacity.
+// SAFETY: accesses beyond the size fault, up to the end of the guard, whenever the guest's own code runs.
+// The base moves only beyond the capacity.
 unsafe impl LinearMemory for GuestMemory {
     fn byte_size(&self) -> usize {
         self.0.size()

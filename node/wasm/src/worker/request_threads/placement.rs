@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use nix::time::ClockId;
 use tokio::runtime::Handle;
 
 use super::{RequestThread, RequestThreads};
 
-/// Share of the time in which a thread works, from which it gives channels away, and up to which it takes them back.
+/// Share of a CPU that a thread uses, from which it gives channels away, and up to which it takes them back.
 const BUSY: f64 = 0.85;
 const QUIET: f64 = 0.4;
 
@@ -21,7 +22,7 @@ pub(in crate::worker) struct ChannelPlacement {
     /// Position among the other threads; `None` for the main thread.
     position: Option<usize>,
     runtime: Handle,
-    /// The time of the last check, and how long its thread and the main thread had worked until then.
+    /// The time of the last check, and the CPU times of its thread and of the main thread.
     checked: (Instant, [Duration; 2]),
 }
 
@@ -29,7 +30,7 @@ pub(in crate::worker) struct ChannelPlacement {
 #[derive(Debug)]
 struct Load<'a> {
     position: Option<usize>,
-    /// Shares of the time in which its own thread and the main thread have worked.
+    /// Shares of a CPU that its own thread and the main thread have used.
     own: f64,
     main: f64,
     /// Numbers of channels on the main thread, and on each of those that may have some.
@@ -56,7 +57,7 @@ impl ChannelPlacement {
     pub(in crate::worker) fn new(threads: &Arc<RequestThreads>) -> Self {
         threads.main.channels.fetch_add(1, Ordering::Relaxed);
         let runtime = threads.main.runtime.clone();
-        let checked = (Instant::now(), [work_time(&runtime); 2]);
+        let checked = (Instant::now(), [cpu_time(); 2]);
         Self { threads: Arc::clone(threads), position: None, runtime, checked }
     }
 
@@ -64,12 +65,19 @@ impl ChannelPlacement {
         &self.runtime
     }
 
-    /// Chooses a thread by the load since the last call, and returns whether it is another one.
-    pub(in crate::worker) fn rebalance(&mut self) -> bool {
-        let (then, before) = self.check();
+    /// Chooses a thread by the load since the last call, and returns whether it is another one. It must run on the main thread.
+    pub(in crate::worker) async fn rebalance(&mut self) -> bool {
+        let (then, before) = self.check().await;
         let (now, after) = self.checked;
         let [own, main] = [0, 1].map(|nth| after[nth].saturating_sub(before[nth]).div_duration_f64(now - then));
+        let has_moved = self.move_to_best(own, main);
+        if has_moved {
+            self.check().await;
+        }
+        has_moved
+    }
 
+    fn move_to_best(&mut self, own: f64, main: f64) -> bool {
         let mut others = self.threads.others.lock();
         // The main thread takes one of the CPUs. Without memory for a turn on each, threads would wait for each other.
         let usable = (1..others.limit).take_while(|count| self.threads.budget.has_room_for(count + 1)).count();
@@ -87,13 +95,16 @@ impl ChannelPlacement {
         self.leave();
         thread.channels.fetch_add(1, Ordering::Relaxed);
         (self.position, self.runtime) = (position, thread.runtime.clone());
-        self.check();
         true
     }
 
-    /// Reads the work times, and returns the previous reading.
-    fn check(&mut self) -> (Instant, [Duration; 2]) {
-        let times = [&self.runtime, &self.threads.main.runtime].map(work_time);
+    /// Reads the CPU times, and returns the previous reading.
+    async fn check(&mut self) -> (Instant, [Duration; 2]) {
+        let own = match self.position {
+            Some(_) => self.runtime.spawn(async { cpu_time() }).await.unwrap_or_default(),
+            None => cpu_time(),
+        };
+        let times = [own, cpu_time()];
         std::mem::replace(&mut self.checked, (Instant::now(), times))
     }
 
@@ -113,9 +124,9 @@ impl Drop for ChannelPlacement {
     }
 }
 
-/// Returns the time for which the only thread of a runtime has not been waiting for events.
-fn work_time(runtime: &Handle) -> Duration {
-    runtime.metrics().worker_total_busy_duration(0)
+/// Returns the CPU time of this thread. One that only waits for a CPU would gain nothing from another thread.
+fn cpu_time() -> Duration {
+    ClockId::CLOCK_THREAD_CPUTIME_ID.now().map_or_default(Duration::from)
 }
 
 #[test]
