@@ -17,7 +17,7 @@ use crate::frame::ProtocolError;
 use crate::message::Head;
 
 /// Maximum number of bytes of a request's body that travel with its head. They take the server's memory while it waits.
-const REQUEST_PREFIX_MAX: usize = 16 << 10;
+pub const REQUEST_PREFIX_MAX: usize = 16 << 10;
 /// The same for a response.
 const RESPONSE_PREFIX_MAX: usize = 64 << 10;
 
@@ -33,6 +33,14 @@ pub fn is_supported<B>(request: &Request<B>) -> bool {
         && request.uri().path().starts_with('/')
         && request.method() != Method::CONNECT
         && !request.headers().contains_key(UPGRADE)
+}
+
+/// Whether a request's body is sent. A guest's body never has a known length, and a server must not wait for that of a
+/// `GET` request.
+pub fn has_body<B: Body>(request: &Request<B>) -> bool {
+    let is_declared = request.body().size_hint().exact().is_some()
+        || [CONTENT_LENGTH, TRANSFER_ENCODING].iter().any(|name| request.headers().contains_key(name));
+    !request.body().is_end_stream() && (is_declared || !matches!(*request.method(), Method::GET | Method::HEAD))
 }
 
 /// Returns the length that the fields `Content-Length` declare, if there are any.
@@ -67,20 +75,17 @@ impl<B: Body<Data = Bytes> + Unpin> Exchange<B> {
     /// # Errors
     /// If the exchange ends early, or the response is invalid.
     pub async fn request(mut self, request: Request<B>) -> Result<Response<IncomingBody<B>>, ExchangeError> {
+        let has_body = has_body(&request);
         let (mut head, body) = request.into_parts();
         if head.uri.authority().is_some() && head.headers.contains_key(HOST) {
             head.uri = head.uri.into_parts().path_and_query.map(Uri::from).unwrap_or_default();
         }
         let method = head.method.clone();
-        // A guest's body never has a known length, and its server must not wait for that of a GET request.
-        let is_undeclared = matches!(method, Method::GET | Method::HEAD)
-            && body.size_hint().exact().is_none()
-            && ![CONTENT_LENGTH, TRANSFER_ENCODING].iter().any(|name| head.headers.contains_key(name));
-        let content = if body.is_end_stream() || is_undeclared {
-            Content::Empty
-        } else {
+        let content = if has_body {
             declare_length(&mut head.headers, &body);
             Content::Pushed(body, REQUEST_PREFIX_MAX)
+        } else {
+            Content::Empty
         };
         self.send(&Head::Request(head), content).await?;
 

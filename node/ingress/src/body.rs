@@ -81,7 +81,7 @@ impl Progress {
         self.awaited_since.lock()
     }
 
-    fn set_awaited(&self, is_awaited: bool) {
+    pub(crate) fn set_awaited(&self, is_awaited: bool) {
         if self.has_length {
             let mut since = self.awaited_since();
             *since = is_awaited.then(|| since.unwrap_or_else(Instant::now));

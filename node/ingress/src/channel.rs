@@ -77,11 +77,16 @@ pub(crate) async fn send(
     let deadline = forwarding.deadline.within(begin, rule.backend_timeout);
     let wait = HeadWait { begin, deadline, timeouts: &rule.timeouts, progress: progress.as_deref() };
     let timer = pin!(tokio::time::sleep_until(begin.into()));
+    let expired = async {
+        // Sending the head has only looked for a part of the body. The client owes none until the worker asks for it.
+        progress.iter().for_each(|progress| progress.set_awaited(false));
+        wait.expire(timer).await;
+    };
 
     let received = tokio::select! {
         biased;
         received = exchange.request(request) => received,
-        () = wait.expire(timer) => return Err(wait.failure()),
+        () = expired => return Err(wait.failure()),
     };
     // The guest has seen only that the body broke off.
     if progress.is_some_and(|progress| progress.is_too_large()) {

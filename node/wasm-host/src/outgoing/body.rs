@@ -18,6 +18,9 @@ const MAX_REPLAY_SIZE: usize = 64 << 10;
 /// Maximum number of frames that are kept for a retry.
 const MAX_REPLAY_FRAMES: usize = 256;
 
+/// Maximum number of frames that are read ahead.
+const MAX_PREFETCHED_FRAMES: usize = 64;
+
 /// A request body that can be sent again as long as only its beginning has been read.
 pub(super) struct ReplayBody {
     source: Arc<Mutex<ReplaySource>>,
@@ -68,6 +71,12 @@ impl ReplayBody {
         Some(Self { source: Arc::clone(&self.source), attempt: source.attempt, position: 0, size_hint })
     }
 
+    /// Reads the body ahead for the next attempt, and returns whether it ends within `limit` bytes and has no trailers.
+    /// Dropping the future loses nothing.
+    pub(super) async fn prefetch(&self, limit: usize) -> bool {
+        std::future::poll_fn(|cx| self.source().poll_prefetch(cx, limit)).await
+    }
+
     /// Returns the error of the original body.
     pub(super) fn take_error(&self) -> Option<Error> {
         self.source().error.take()
@@ -88,6 +97,9 @@ impl ReplaySource {
                 return Poll::Ready(Some(Ok(Frame::trailers(trailers.clone()))));
             }
         }
+        if self.error.is_some() {
+            return Poll::Ready(Some(Err(BodyAborted)));
+        }
         if self.has_ended {
             return Poll::Ready(None);
         }
@@ -106,6 +118,25 @@ impl ReplaySource {
                 None
             }
         })
+    }
+
+    fn poll_prefetch(&mut self, cx: &mut Context<'_>, limit: usize) -> Poll<bool> {
+        while self.size <= limit
+            && self.trailers.is_none()
+            && let Some(frames) = self.frames.as_mut().filter(|frames| frames.len() < MAX_PREFETCHED_FRAMES)
+        {
+            if self.has_ended {
+                return Poll::Ready(true);
+            }
+            match ready!(Pin::new(&mut self.body).poll_frame(cx)).map(|frame| frame.map(Frame::into_data)) {
+                // It is kept however large it is, because no attempt has read it.
+                Some(Ok(Ok(data))) => self.size += frames.push_mut(data).len(),
+                Some(Ok(Err(frame))) => self.trailers = frame.into_trailers().ok(),
+                Some(Err(error)) => (self.error, self.frames) = (Some(error), None),
+                None => self.has_ended = true,
+            }
+        }
+        Poll::Ready(false)
     }
 
     fn keep(&mut self, frame: &Frame<Bytes>) {
@@ -211,5 +242,34 @@ impl<B: Body<Data = Bytes, Error = Error> + Unpin> Body for TimeoutBody<B> {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use http_body_util::BodyExt;
+    use http_body_util::channel::Channel;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn prefetching_loses_nothing_and_accepts_only_small_complete_bodies() {
+        for (first, is_complete, expected) in
+            [(10, true, Some(true)), (10, false, None), (2 * MAX_REPLAY_SIZE, true, Some(false))]
+        {
+            let (mut sender, channel) = Channel::<Bytes, Error>::new(2);
+            sender.send_data(vec![7; first].into()).await.unwrap();
+            let body = ReplayBody::new(channel.boxed_unsync()).replay().unwrap();
+            let sender = (!is_complete).then_some(sender);
+            assert_eq!(body.prefetch(100).now_or_never(), expected, "{first} bytes");
+
+            let mut length = first;
+            if let Some(mut sender) = sender {
+                sender.send_data(Bytes::from("rest")).await.unwrap();
+                length += 4;
+            }
+            assert_eq!(body.collect().await.unwrap().to_bytes().len(), length);
+        }
     }
 }

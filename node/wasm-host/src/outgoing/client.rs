@@ -202,7 +202,7 @@ impl ServerPool {
     ) -> Result<Response<WasiBody>, Failure> {
         let first_byte = options.first_byte_timeout.unwrap_or(RESPONSE_TIMEOUT);
         let between_bytes = options.between_bytes_timeout.unwrap_or(RESPONSE_TIMEOUT);
-        if let Some(exchange) = self.channel.begin(&request) {
+        if let Some(exchange) = self.channel.begin(&request).await {
             return self.channel.send(exchange, request, first_byte, between_bytes).await;
         }
 

@@ -23,7 +23,7 @@ use super::early_run::{EarlyRun, NoResponse};
 use super::host_header::ensure_host;
 use super::instance_pool::{Checkout, ConnectionId, Instance, InstancePool, MEMORY_REFUSED};
 use super::normalize::join_cookies;
-use super::request_queue::{RequestPermit, RequestQueue, StartGate};
+use super::request_queue::{RequestPermit, RequestQueue, StartGate, StartPermit};
 use super::request_threads::RequestExecutor;
 use super::request_timeout::{Deadline, RequestTimeout, WatchedBody};
 use super::response_body::ResponseState;
@@ -174,18 +174,18 @@ impl RequestHandler {
         let description =
             RequestLine { method: request.method().clone(), target: request.uri().path_and_query().cloned() };
         let priority = request.extensions().get().copied().unwrap_or(Priority::Normal);
-        let Some((permit, start)) = self.queue.acquire(&self.gate, priority, deadline.at()).await else {
+        let Some((request, permit, start)) = self.admit(request, priority, &deadline).await else {
             return self.refused(&description);
         };
         deadline.record_progress();
 
         let checkout = self.instances.check_out(connection, self.queue.running(), priority);
-        let (account, budget) = (Arc::clone(&checkout.account), &self.instances.stores.budget);
+        let account = Arc::clone(&checkout.account);
         let (sender, mut guest_response) = oneshot::channel();
         let guest_request = GuestRequest {
             connection,
             checkout,
-            request: request.map(|body| deadline.watch(upload::pace(body, priority, budget))),
+            request: request.map(|body| deadline.watch(body)),
             description: description.clone(),
             response: Arc::clone(response_state),
         };
@@ -237,6 +237,19 @@ impl RequestHandler {
                 self.missing_response(outcome, &description, &account)
             }
         }
+    }
+
+    /// Waits until a request may start; `None` if it is refused.
+    async fn admit(
+        &self,
+        request: Request<Incoming>,
+        priority: Priority,
+        deadline: &Deadline,
+    ) -> Option<(Request<Incoming>, RequestPermit, Option<StartPermit>)> {
+        let admission = self.queue.admit(priority)?;
+        let request = upload::wait_for_room(request, priority, &self.instances.stores.budget, deadline.at()).await?;
+        let (permit, start) = self.queue.acquire(admission, &self.gate, deadline.at()).await?;
+        Some((request, permit, start))
     }
 
     /// Runs the guest for one request, at most until the deadline.

@@ -55,6 +55,12 @@ pub(super) struct StartGate {
     limit: usize,
 }
 
+/// The place of a request, in the queue or among the probes that pass it.
+pub(super) enum Admission {
+    Probe(OwnedSemaphorePermit),
+    Queued(OwnedSemaphorePermit),
+}
+
 /// Permit to run a request, until it is dropped.
 pub(super) struct RequestPermit {
     _running: OwnedSemaphorePermit,
@@ -77,21 +83,27 @@ impl RequestQueue {
         Self { running: permits(running), admitted: permits(admitted), probes, limit: running, shared }
     }
 
-    /// Waits until a request may run; `None` at the deadline, or at once if too many requests wait. A probe needs no
-    /// permit to start.
+    /// Gives a request a place in the queue; `None` if too many wait.
+    pub(super) fn admit(&self, priority: Priority) -> Option<Admission> {
+        let probe = (priority == Priority::Probe).then(|| Arc::clone(&self.probes).try_acquire_owned().ok()).flatten();
+        probe
+            .map(Admission::Probe)
+            .or_else(|| Arc::clone(&self.admitted).try_acquire_owned().ok().map(Admission::Queued))
+    }
+
+    /// Waits until a request may run; `None` at the deadline. A probe needs no permit to start.
     pub(super) async fn acquire(
         &self,
+        admission: Admission,
         gate: &StartGate,
-        priority: Priority,
         deadline: Instant,
     ) -> Option<(RequestPermit, Option<StartPermit>)> {
-        if priority == Priority::Probe
-            && let Ok(running) = Arc::clone(&self.probes).try_acquire_owned()
-        {
-            return Some((RequestPermit { _running: running, _admitted: None, _shared: None }, None));
-        }
-
-        let admitted = Arc::clone(&self.admitted).try_acquire_owned().ok()?;
+        let admitted = match admission {
+            Admission::Probe(running) => {
+                return Some((RequestPermit { _running: running, _admitted: None, _shared: None }, None));
+            }
+            Admission::Queued(admitted) => admitted,
+        };
         let running = acquire_until(&self.running, 1, deadline).await?;
         let start = gate.acquire(deadline).await?;
         let shared = match &self.shared {

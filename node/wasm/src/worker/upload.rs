@@ -1,7 +1,8 @@
 //! The buffers of a request's body. They fill outside of the guest's turns, so the ledger has to make room in advance.
 //!
 //! An upload that waits holds what its client may send unasked. One that flows also holds what the guest has not read yet,
-//! and what its response cannot send yet.
+//! and what its response cannot send yet. No upload pauses once its guest runs, because the ledger could then not tell that
+//! all instances wait for each other.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,8 +14,8 @@ use http::Request;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
 use http_util::client_socket::SocketOptions;
-use tokio::time::{Sleep, sleep};
-use wasm_host::memory_budget::{MemoryBudget, Priority, UploadCharge, UploadPhase};
+use tokio::time::{Instant, sleep};
+use wasm_host::memory_budget::{MemoryBudget, MemoryCharge, Priority, UploadCharge, UploadPhase};
 use wasmtime_wasi_http::Error;
 
 use super::request::Incoming;
@@ -55,49 +56,62 @@ pub(super) fn admit(
     // A body without a length is often a stream with little to send.
     let Some(length) = request.body().size_hint().exact() else { return Some(request) };
     let charge = budget.charge_upload(UploadPhase::Waiting, usize::try_from(length.min(WAITING_BYTES)).ok()?)?;
-    Some(request.map(|body| {
-        let body = body.map_err(move |error| {
-            let _owned_by_the_body = &charge;
-            error
-        });
-        body.boxed_unsync()
-    }))
+    Some(request.map(|body| ChargedBody::wrap(body, budget, Some(charge))))
 }
 
-/// Makes a body pause after its first bytes, until there is room for its buffers.
-pub(super) fn pace(body: Incoming, priority: Priority, budget: &Arc<MemoryBudget>) -> Incoming {
+/// Waits until there is room for a request's body to flow, if it has declared a large one; `None` at the deadline.
+pub(super) async fn wait_for_room(
+    request: Request<Incoming>,
+    priority: Priority,
+    budget: &Arc<MemoryBudget>,
+    deadline: Instant,
+) -> Option<Request<Incoming>> {
     // The caller of a nested request holds the memory that it would wait for.
-    if is_small(&body) || priority == Priority::Nested || !budget.is_limited() {
-        return body;
+    if is_small(request.body()) || priority == Priority::Nested || !budget.is_limited() {
+        return Some(request);
     }
-    PacedBody { body, budget: Arc::clone(budget), received: 0, charge: None, recheck: None }.boxed_unsync()
+
+    let mut charge = None;
+    while request.body().size_hint().exact().is_some() {
+        charge = budget.charge_upload(UploadPhase::Flowing, FLOWING_BYTES);
+        if charge.is_some() {
+            break;
+        }
+        (Instant::now() < deadline).then_some(())?;
+        Box::pin(sleep(RECHECK_INTERVAL)).await;
+    }
+    Some(request.map(|body| ChargedBody::wrap(body, budget, charge)))
 }
 
-struct PacedBody {
+/// A body that holds its charge until it ends. Without one, it is charged once it turns out to be large, and instances
+/// then wait or are evicted as for any other memory.
+struct ChargedBody {
     body: Incoming,
     budget: Arc<MemoryBudget>,
     received: u64,
-    charge: Option<UploadCharge>,
-    recheck: Option<Pin<Box<Sleep>>>,
+    granted: Option<UploadCharge>,
+    forced: Option<MemoryCharge>,
 }
 
-impl Body for PacedBody {
+impl ChargedBody {
+    fn wrap(body: Incoming, budget: &Arc<MemoryBudget>, granted: Option<UploadCharge>) -> Incoming {
+        Self { body, budget: Arc::clone(budget), received: 0, granted, forced: None }.boxed_unsync()
+    }
+}
+
+impl Body for ChargedBody {
     type Data = Bytes;
     type Error = Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
-        while self.charge.is_none() && self.received > SMALL_BYTES && !is_small(&self.body) {
-            if let Some(recheck) = &mut self.recheck {
-                ready!(recheck.as_mut().poll(cx));
-            }
-            self.charge = self.budget.charge_upload(UploadPhase::Flowing, FLOWING_BYTES);
-            self.recheck = self.charge.is_none().then(|| Box::pin(sleep(RECHECK_INTERVAL)));
-        }
-
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        match &frame {
-            Some(Ok(frame)) => self.received += frame.data_ref().map_or(0, |data| data.len() as u64),
-            Some(Err(_)) | None => (self.charge, self.received) = (None, 0),
+        if let Some(Ok(frame)) = &frame {
+            self.received += frame.data_ref().map_or(0, |data| data.len() as u64);
+            if self.received > SMALL_BYTES && self.granted.is_none() && self.forced.is_none() {
+                self.forced = Some(self.budget.charge(FLOWING_BYTES));
+            }
+        } else {
+            (self.granted, self.forced) = (None, None);
         }
         Poll::Ready(frame)
     }

@@ -253,3 +253,21 @@ pub(crate) fn uploads_stay_within_the_memory_limit() {
         thread::sleep(Duration::from_millis(100));
     }
 }
+
+pub(crate) fn uploads_that_guests_buffer_do_not_stall_the_server() {
+    let server = serve_guest("http-cases.wasm", |spec| spec.memory_limit = Some(64 << 20));
+    let body = vec![7; 2 << 20];
+    let upload = || {
+        let mut stream = send(server.port, "/echo", &format!("Content-Length: {}\r\n", body.len()));
+        let mut response = Vec::new();
+        // A refused upload can end with a reset.
+        drop(stream.write_all(&body).and_then(|()| stream.read_to_end(&mut response)));
+        assert!(!response.starts_with(b"HTTP/1.1 504"));
+        response.starts_with(b"HTTP/1.1 200") && response.len() > body.len()
+    };
+    let answered = thread::scope(|scope| {
+        let uploads: Vec<_> = (0..60).map(|_| scope.spawn(upload)).collect();
+        uploads.into_iter().map(|upload| upload.join().unwrap()).filter(|is_answered| *is_answered).count()
+    });
+    assert!(answered >= 10, "{answered} uploads were answered");
+}

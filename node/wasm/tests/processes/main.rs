@@ -79,6 +79,7 @@ fn load_trials() -> Vec<Trial> {
         load::idle_instances_release_memory_for_others,
         load::a_thousand_streams_leave_room_for_requests,
         load::uploads_stay_within_the_memory_limit,
+        load::uploads_that_guests_buffer_do_not_stall_the_server,
         load::a_probe_passes_a_full_queue,
         load::a_probe_passes_a_full_connection_limit,
         load::a_concurrency_that_cannot_be_provided_is_refused,

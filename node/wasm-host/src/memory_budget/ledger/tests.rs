@@ -211,9 +211,9 @@ fn a_request_without_a_response_is_evicted_before_one_that_has_begun() {
 fn uploads_leave_room_for_instances_and_one_of_each_phase_always_fits() {
     let mut ledger = Ledger::for_own_process(64 * MIB);
     let waiting = (0..100).take_while(|_| ledger.add_upload(UploadPhase::Waiting, MIB)).count();
-    assert_eq!((waiting, ledger.free()), (48, 16 * MIB));
+    assert_eq!((waiting, ledger.free()), (32, 32 * MIB));
 
-    assert!(ledger.add_upload(UploadPhase::Flowing, 5 * MIB) && !ledger.add_upload(UploadPhase::Flowing, MIB));
-    ledger.remove_upload(UploadPhase::Flowing, 5 * MIB);
+    assert!(ledger.add_upload(UploadPhase::Flowing, 20 * MIB) && !ledger.add_upload(UploadPhase::Flowing, MIB));
+    ledger.remove_upload(UploadPhase::Flowing, 20 * MIB);
     assert!(ledger.add_upload(UploadPhase::Flowing, MIB));
 }

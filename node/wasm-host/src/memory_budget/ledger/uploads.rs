@@ -5,15 +5,15 @@ use super::Ledger;
 /// Uploads of each phase can always have the capacity divided by this.
 const OWN_SHARE: usize = 16;
 
-/// Beyond that, they leave the capacity divided by this to the instances.
-const INSTANCES_SHARE: usize = 4;
+/// Beyond that, they leave the capacity divided by this free, by their phase.
+const FREE_SHARES: [usize; 2] = [2, 3];
 
 /// The state of an upload. Each has room of its own, so that uploads which wait cannot keep all others from flowing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UploadPhase {
     /// Its request has arrived.
     Waiting,
-    /// Its guest reads it.
+    /// Its request starts.
     Flowing,
 }
 
@@ -25,7 +25,7 @@ impl Ledger {
     /// Charges the buffers of an upload, if there is room. There always is for the first.
     pub(in crate::memory_budget) fn add_upload(&mut self, phase: UploadPhase, bytes: usize) -> bool {
         let charged = self.uploads[phase as usize];
-        let left_free = self.initial_exposure().saturating_add(self.capacity / INSTANCES_SHARE);
+        let left_free = self.initial_exposure().saturating_add(self.capacity / FREE_SHARES[phase as usize]);
         let fits = charged < self.capacity / OWN_SHARE || bytes.saturating_add(left_free) <= self.free();
         if fits {
             self.uploads[phase as usize] += bytes;

@@ -2,6 +2,9 @@
 //!
 //! A Service balances connections, so a channel reaches only one of its replicas. It is used while responses are quick:
 //! slow requests gain nothing from it, and need all replicas.
+//!
+//! It carries only requests that fit into one frame. A guest may write all of a body before it reads the response, and
+//! relies on a connection's buffers for that.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -21,6 +24,9 @@ use crate::outgoing::failure::{Failure, Retry};
 /// Time within which a server with replicas must respond for a channel to be opened, and for it to be kept.
 const OPEN_LATENCY: Duration = Duration::from_millis(10);
 const KEEP_LATENCY: Duration = Duration::from_millis(25);
+
+/// Longest wait for a guest to complete the body of its request.
+const BODY_WAIT: Duration = Duration::from_millis(1);
 
 pub(super) struct ServerChannel {
     slot: Arc<ChannelSlot<ReplayBody>>,
@@ -52,8 +58,14 @@ impl ServerChannel {
     }
 
     /// Begins an exchange; `None` if the request has to use HTTP.
-    pub(super) fn begin(&self, request: &Request<ReplayBody>) -> Option<Exchange<ReplayBody>> {
-        plain::is_supported(request).then(|| self.slot.begin()).flatten()
+    pub(super) async fn begin(&self, request: &Request<ReplayBody>) -> Option<Exchange<ReplayBody>> {
+        let length = plain::declared_length(request.headers()).ok()?;
+        let may_fit = length.is_none_or(|length| length <= plain::REQUEST_PREFIX_MAX as u64);
+        let exchange = (may_fit && plain::is_supported(request)).then(|| self.slot.begin())??;
+
+        let is_complete = !plain::has_body(request)
+            || timeout(BODY_WAIT, request.body().prefetch(plain::REQUEST_PREFIX_MAX)).await == Ok(true);
+        is_complete.then_some(exchange)
     }
 
     /// Sends a request, and returns the response when its head has arrived.
