@@ -1,5 +1,8 @@
 //! The default store of Wasm containers in a cluster.
 
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -129,6 +132,11 @@ pub(crate) fn replicas_on_two_nodes_share_a_durable_store_that_others_cannot_see
     let web = replicas(&shop, 2);
     assert_eq!([client.increment(&web[0]), client.increment(&web[1])], ["1", "2"]);
     assert_eq!([client.get(&web[0], "/blob/create/files"), client.get(&web[0], "/blob/put/files/a")], ["", ""]);
+
+    // A successor, which has another user, can start before this pod has ended.
+    let volume = format!("pv/{}", field(&shop, "pvc/data-bireme-store-0", ".spec.volumeName"));
+    let store = Path::new(&field(&shop, &volume, ".spec.local.path")).join("deployment.web");
+    assert_eq!(store.join("version").metadata().unwrap().mode() & 0o777, 0o664);
 
     kill_store(&shop);
     wait_for(&shop, STORE, ".status.containerStatuses[0].restartCount", |count| count == "1");

@@ -44,6 +44,8 @@ pub(super) async fn run(
         }
         let (directory, key_file) = (volume(spec, DATA)?, volume(spec, SECRET)?.join(KEY));
         let listeners = listen(spec)?;
+        // The next pod has another user. After a forced deletion, it starts while this one can still create files.
+        nix::sys::stat::umask(nix::sys::stat::Mode::S_IWOTH);
 
         let stores = Arc::new(StoreFactory::new(spec, &output)?);
         let placeholder = code.module(preloaded)?;
