@@ -72,7 +72,7 @@ fn rows(site: &mut Site, components: &[String]) -> anyhow::Result<Vec<Row>> {
     progress("starting servers");
     let rust = fixture("http-cases");
     let (pod, served) = (site.pod("rust", &rust, &[])?, site.wasmtime(&rust, &[])?);
-    let (own, peer) = (site.ingress("rust", "rust", &pod, None)?, site.nginx(&served, "")?);
+    let (own, peer) = (site.ingress("rust", "rust", &pod, &[])?, site.nginx(&served, "")?);
     add("Through the Ingress to Rust", &get, &own, &peer);
     add("The same with one connection", &Workload { connections: 1, ..get.clone() }, &own, &peer);
     add("The same with 20 headers", &Workload { headers: 20, ..get.clone() }, &own, &peer);
@@ -83,7 +83,7 @@ fn rows(site: &mut Site, components: &[String]) -> anyhow::Result<Vec<Row>> {
     for (number, file) in components.iter().map(Path::new).enumerate() {
         let name = format!("extra{number}");
         let (pod, served) = (site.pod(&name, file, &[])?, site.wasmtime(file, &[])?);
-        let (own, peer) = (site.ingress(&name, &name, &pod, None)?, site.nginx(&served, "")?);
+        let (own, peer) = (site.ingress(&name, &name, &pod, &[])?, site.nginx(&served, "")?);
         add(&format!("Through the Ingress to {}", file.file_name().unwrap_or_default().display()), &get, &own, &peer);
     }
 
@@ -98,8 +98,10 @@ fn rows(site: &mut Site, components: &[String]) -> anyhow::Result<Vec<Row>> {
 
     let (backend, filter) = (site.backend("web")?, site.pod("filter", &fixture("filter-cases"), &[])?);
     let checked = site.nginx(&backend, "auth_request /auth;")?;
-    add("A filter, against auth_request", &get, &site.ingress("checked", "web", &filter, Some("filter"))?, &checked);
-    add("The proxy alone", &get, &site.ingress("web", "web", &backend, None)?, &site.nginx(&backend, "")?);
+    let annotations = [("filters", "filter"), ("request-only-filters", "filter")];
+    add("A filter, against auth_request", &get, &site.ingress("checked", "web", &filter, &annotations[..1])?, &checked);
+    add("The same, request-only", &get, &site.ingress("quick", "web", &filter, &annotations)?, &checked);
+    add("The proxy alone", &get, &site.ingress("web", "web", &backend, &[])?, &site.nginx(&backend, "")?);
 
     let [store, redis] = site.stores(&fixture("storage-http"))?;
     add("Default store against Redis: durable write", &Workload::post("/kv/set/default/key", 100), &store, &redis);

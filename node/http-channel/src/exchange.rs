@@ -121,7 +121,7 @@ impl<B> Exchange<B> {
             state.silent_since.get_or_insert_with(Instant::now);
         } else {
             state.unsent_since.get_or_insert_with(Instant::now);
-            state.exchanges.entry(self.id).and_modify(|mailbox| mailbox.is_answered |= head.kind() == Kind::Response);
+            state.exchanges.entry(self.id).and_modify(|mailbox| mailbox.is_answered |= head.is_final());
         }
         let replaced =
             body.and_then(|body| state.outgoing.insert(id, Outgoing { body: Some(body), credit: 0, waker: None }));
@@ -150,6 +150,9 @@ impl<B> Exchange<B> {
     pub async fn receive(&mut self) -> Result<(Head, Received<B>), ExchangeError> {
         let (kind, number, payload) = poll_fn(|context| self.poll_message(context)).await?;
         let Message { head, prefix, rest } = Message::decode(kind, &payload)?;
+        if self.shared.role == Role::Client && kind == Kind::Request && head.is_final() {
+            self.shared.state.lock().exchanges.entry(self.id).and_modify(|mailbox| mailbox.is_answered = true);
+        }
         let body = match rest {
             Location::Nowhere if prefix.is_empty() => Received::Empty,
             Location::Nowhere => Received::Offered(IncomingBody::complete(self, prefix)),

@@ -42,5 +42,12 @@ pub use slot::ChannelSlot;
 /// The request header in which the proxy gives a filter the settings of the route.
 pub const SETTINGS: http::HeaderName = http::HeaderName::from_static("bireme-filter-settings");
 
+/// The request header with which the proxy allows a filter's worker to make a [`FinalCall`].
+pub const REQUEST_ONLY: http::HeaderName = http::HeaderName::from_static("bireme-filter-request-only");
+
+/// As an extension of a worker's request, makes it the last message of its exchange: the response goes to the client.
+#[derive(Clone, Copy, Debug)]
+pub struct FinalCall;
+
 /// Maximum number of times that a filter can call the next handler for one request.
 pub const CALLS_MAX: usize = 8;

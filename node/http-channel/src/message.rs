@@ -4,14 +4,16 @@
 //! a method, a scheme, an authority and a path. Fields are their number (2 bytes), and a name and a value for each. Every
 //! string follows its length (4 bytes).
 //!
-//! Extensions can follow the fields, each a tag (1 byte) and a string. Tag 1 has the beginning of the body. An unknown
-//! extension is skipped if its tag is below 128, and otherwise makes its message invalid. Filters of release 0.3 know none.
+//! Extensions can follow the fields, each a tag (1 byte) and a string. Tag 1 has the beginning of the body, and tag 128
+//! marks a final call. An unknown extension is skipped if its tag is below 128, and otherwise makes its message invalid.
+//! Filters and proxies of release 0.3 know none.
 
 use bytes::Bytes;
 use http::header::HOST;
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, request, response};
 
+use crate::FinalCall;
 use crate::frame::{Kind, PAYLOAD_MAX, ProtocolError};
 
 /// Maximum number of fields of a head or of trailers. Each takes about 100 bytes of memory, however short it is.
@@ -19,6 +21,8 @@ const FIELDS_MAX: usize = 2048;
 
 /// The tag of the extension with the beginning of a body.
 const PREFIX_TAG: u8 = 1;
+/// The tag of the empty extension that stands for [`FinalCall`].
+const FINAL_CALL_TAG: u8 = 128;
 /// The first tag of those extensions that a receiver must understand.
 const FIRST_REQUIRED_TAG: u8 = 128;
 /// Size of an extension without its content.
@@ -91,6 +95,15 @@ impl Head {
         }
     }
 
+    /// Whether a worker sends no further message after it.
+    #[must_use]
+    pub fn is_final(&self) -> bool {
+        match self {
+            Self::Request(head) => head.extensions.get::<FinalCall>().is_some(),
+            Self::Response(_) => true,
+        }
+    }
+
     /// Returns the kind of frame that carries it.
     #[must_use]
     pub fn kind(&self) -> Kind {
@@ -118,7 +131,12 @@ impl Head {
                 }
                 let (mark, query) = head.uri.query().map_or(("", ""), |query| ("?", query));
                 put(output, &[head.uri.path(), mark, query].map(str::as_bytes))?;
-                put_fields(output, head.headers.iter().filter(|(name, _)| **name != HOST))
+                put_fields(output, head.headers.iter().filter(|(name, _)| **name != HOST))?;
+                if self.is_final() {
+                    output.push(FINAL_CALL_TAG);
+                    put(output, &[])?;
+                }
+                Ok(())
             }
             Self::Response(head) => {
                 output.extend_from_slice(&head.status.as_u16().to_be_bytes());
@@ -137,12 +155,16 @@ impl Message {
         let mut reader = Reader { payload, rest: payload };
         let mut read = || {
             let [location] = reader.array()?;
-            let head = match kind {
+            let mut head = match kind {
                 Kind::Request => Head::Request(reader.request()?),
                 Kind::Response => Head::Response(reader.response()?),
                 _ => return None,
             };
-            Some(Self { head, prefix: reader.extensions()?, rest: Location::decode(location) })
+            let (prefix, is_final_call) = reader.extensions()?;
+            if let (Head::Request(head), true) = (&mut head, is_final_call) {
+                head.extensions.insert(FinalCall);
+            }
+            Some(Self { head, prefix, rest: Location::decode(location) })
         };
         read().ok_or(ProtocolError::Malformed)
     }
@@ -253,17 +275,18 @@ impl<'a> Reader<'a> {
         Some(head)
     }
 
-    /// Reads the extensions with which a payload ends, and returns the beginning of the body.
-    fn extensions(&mut self) -> Option<Bytes> {
-        let mut prefix = Bytes::new();
+    /// Reads the extensions with which a payload ends, and returns the beginning of the body and whether it is a final call.
+    fn extensions(&mut self) -> Option<(Bytes, bool)> {
+        let (mut prefix, mut is_final_call) = (Bytes::new(), false);
         while let Some([tag]) = self.array() {
             match (tag, self.shared_string()?) {
                 (PREFIX_TAG, content) => prefix = content,
+                (FINAL_CALL_TAG, _) => is_final_call = true,
                 (FIRST_REQUIRED_TAG.., _) => return None,
                 _ => {}
             }
         }
-        Some(prefix)
+        Some((prefix, is_final_call))
     }
 
     fn fields(&mut self) -> Option<HeaderMap> {

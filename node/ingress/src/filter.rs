@@ -17,7 +17,7 @@ use http::request::Parts;
 use http::uri::{PathAndQuery, Scheme};
 use http::{Extensions, HeaderValue, Response, StatusCode, Uri};
 use http_channel::handshake::Audience;
-use http_channel::{CALLS_MAX, Head, SETTINGS};
+use http_channel::{CALLS_MAX, FinalCall, Head, REQUEST_ONLY, SETTINGS};
 
 use crate::backend::{Backend, Services};
 use crate::body::{ActiveRequest, RequestBody, ResponseBody};
@@ -42,6 +42,7 @@ type PendingOutcome<'a> = Pin<Box<dyn Future<Output = Outcome> + Send + 'a>>;
 pub struct Filter {
     pub(crate) backend: Arc<Backend>,
     settings: Option<HeaderValue>,
+    is_request_only: bool,
 }
 
 impl Filter {
@@ -50,7 +51,11 @@ impl Filter {
         // Settings are always a valid value. The fallback is no JSON, so a filter cannot take it for absent settings.
         let header = |json| HeaderValue::from_str(json).unwrap_or(HeaderValue::from_static(""));
         let backend = Arc::new(Backend::of_filter(services, namespace, filters::service(reference)));
-        Self { backend, settings: settings.get(reference).map(header) }
+        Self {
+            backend,
+            settings: settings.get(reference).map(header),
+            is_request_only: settings.is_request_only(reference),
+        }
     }
 }
 
@@ -135,11 +140,16 @@ impl Chain<'_> {
     ) -> PendingOutcome<'a> {
         // A filter sees only its own settings, whatever the rule's header changes or an earlier filter have set.
         head.headers.remove(SETTINGS);
-        let Some((Filter { backend: filter, settings }, rest)) = filters.split_first() else {
+        head.headers.remove(REQUEST_ONLY);
+        head.extensions.remove::<FinalCall>();
+        let Some((Filter { backend: filter, settings, is_request_only }, rest)) = filters.split_first() else {
             return Box::pin(self.forwarding.run(self.for_backend(head), body, None, active));
         };
         if let Some(settings) = settings {
             head.headers.insert(SETTINGS, settings.clone());
+        }
+        if *is_request_only {
+            head.headers.insert(REQUEST_ONLY, HeaderValue::from_static("1"));
         }
 
         Box::pin(async move {
@@ -229,11 +239,10 @@ impl FilterRequest<'_> {
         tokio::time::timeout_at(deadline.end_of(Instant::now(), longest).into(), opening).await.map_err(|_| timed_out())
     }
 
-    /// Serves the filter's call of the next handler, and returns the message with the response.
-    async fn call_next(&self, head: Parts, body: RequestBody) -> (Head, RequestBody) {
+    /// Serves the filter's call of the next handler, and returns its response.
+    async fn call_next(&self, head: Parts, body: RequestBody) -> Response<RequestBody> {
         let outcome = self.chain.call(self.rest, head, body, self.active.inner()).await;
         let response = outcome.unwrap_or_else(|(status, text)| own_response(OwnResponse::new(status, text)));
-        let (head, body) = response.into_parts();
-        (Head::Response(head), RequestBody::of_response(body))
+        response.map(RequestBody::of_response)
     }
 }

@@ -82,15 +82,16 @@ impl Site {
         Ok(Endpoint::new(SocketAddr::new(text("/status/podIP")?.parse()?, Kind::WASM_PORT), processes))
     }
 
-    /// Routes a host to a Service, through a filter if one is named. The processes of `behind` count too.
+    /// Routes a host to a Service, with annotations of the domain `ingress.bireme.dev`. The processes of `behind` count too.
     pub(super) fn ingress(
         &self,
         host: &str,
         service: &str,
         behind: &Endpoint,
-        filter: Option<&str>,
+        annotations: &[(&str, &str)],
     ) -> anyhow::Result<Endpoint> {
-        let annotations: Value = filter.map(|filter| ("ingress.bireme.dev/filters", filter)).into_iter().collect();
+        let annotations: Value =
+            annotations.iter().map(|(key, it)| (format!("ingress.bireme.dev/{key}"), *it)).collect();
         let backend = json!({"service": {"name": service, "port": {"number": 80}}});
         let rule = json!({"host": host, "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": backend}]}});
         let ingress = json!({"metadata": {"name": host, "annotations": annotations}, "spec": {"rules": [rule]}});

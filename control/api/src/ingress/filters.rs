@@ -15,6 +15,9 @@ use crate::{gateway, json};
 /// The annotation with a JSON object that maps references to their settings.
 pub const SETTINGS: &str = "ingress.bireme.dev/filter-settings";
 
+/// The annotation with the references of those filters that do not see responses.
+pub const REQUEST_ONLY: &str = "ingress.bireme.dev/request-only-filters";
+
 /// Maximum size of one filter's settings in bytes, as they are sent with each request.
 pub const SETTINGS_MAX: usize = 8 << 10;
 
@@ -31,7 +34,10 @@ pub fn service(reference: &str) -> &str {
 
 /// The settings of an object's filters, by reference.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FilterSettings(BTreeMap<String, Arc<str>>);
+pub struct FilterSettings {
+    values: BTreeMap<String, Arc<str>>,
+    request_only: BTreeSet<String>,
+}
 
 /// Settings that cannot be passed on. A message has at most the beginning of a key, which can be of any length.
 #[derive(Debug, thiserror::Error)]
@@ -87,8 +93,20 @@ impl FilterSettings {
 
         match references.into_iter().find(|reference| reference.contains('.') && !all.contains_key(*reference)) {
             Some(reference) => Err(SettingsError::Missing(reference.to_owned())),
-            None => Ok(Self(all)),
+            None => Ok(Self { values: all, request_only: BTreeSet::new() }),
         }
+    }
+
+    /// Adds the annotation [`REQUEST_ONLY`], if there is one.
+    #[must_use]
+    pub fn with_request_only(self, list: Option<&str>) -> Self {
+        Self { request_only: references(list.unwrap_or_default()).map(str::to_owned).collect_btree(), ..self }
+    }
+
+    /// Whether the filter of a reference does not see responses. Its Service stands for all its references.
+    #[must_use]
+    pub fn is_request_only(&self, reference: &str) -> bool {
+        self.request_only.contains(reference) || self.request_only.contains(service(reference))
     }
 
     /// Reads the settings of an HTTPRoute or a GRPCRoute.
@@ -98,16 +116,16 @@ impl FilterSettings {
     pub fn of_route(route: &Value) -> Result<Self, SettingsError> {
         let references = json::items(route, "/spec/rules").iter().flat_map(gateway::http_filters);
         let settings = Self::parse(route["metadata"]["annotations"][SETTINGS].as_str(), references)?;
-        match settings.0.keys().find(|reference| !reference.contains('.')) {
+        match settings.values.keys().find(|reference| !reference.contains('.')) {
             Some(reference) => Err(SettingsError::Unnamed(reference.clone())),
-            None => Ok(settings),
+            None => Ok(settings.with_request_only(route["metadata"]["annotations"][REQUEST_ONLY].as_str())),
         }
     }
 
     /// Returns the settings of a reference, as JSON in printable ASCII.
     #[must_use]
     pub fn get(&self, reference: &str) -> Option<&str> {
-        self.0.get(reference).map(AsRef::as_ref)
+        self.values.get(reference).map(AsRef::as_ref)
     }
 }
 
@@ -182,6 +200,17 @@ mod tests {
             let ingress = json!({"metadata": {"annotations": {FILTERS: filters, SETTINGS: settings}}});
             let (annotations, unsupported) = Annotations::of(&ingress);
             assert!(annotations.is_refused && unsupported[0].reason.contains(cause), "{unsupported:?}");
+        }
+    }
+
+    #[test]
+    fn an_ingress_and_a_route_name_the_filters_that_see_only_requests() {
+        let metadata = json!({"annotations": {FILTERS: "auth,log", REQUEST_ONLY: "auth"}});
+        let (annotations, unsupported) = Annotations::of(&json!({"metadata": metadata}));
+        assert!(unsupported.is_empty(), "{unsupported:?}");
+        for settings in [annotations.filter_settings, FilterSettings::of_route(&json!({"metadata": metadata})).unwrap()]
+        {
+            assert_eq!(["auth", "auth.admins", "log"].map(|it| settings.is_request_only(it)), [true, true, false]);
         }
     }
 

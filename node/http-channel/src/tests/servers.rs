@@ -109,7 +109,7 @@ async fn unknown_frames_and_optional_extensions_are_skipped() {
     let mut payload = Vec::new();
     response().encode(Location::Nowhere, &mut payload).unwrap();
     let with_extension = |tag| [&payload[..], &[tag, 0, 0, 0, 1, 7]].concat();
-    assert!(Message::decode(Kind::Response, &with_extension(128).into()).is_err());
+    assert!(Message::decode(Kind::Response, &with_extension(129).into()).is_err());
 
     let (connection, _running, mut peer) = proxy();
     let client = tokio::spawn(connection.begin().unwrap().request(post(full(0))));

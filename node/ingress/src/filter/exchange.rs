@@ -97,6 +97,7 @@ impl OpenExchange<'_> {
                 NoMessage::Ended(error) => bad_gateway(error),
                 NoMessage::TimedOut(failure) => failure,
             })?;
+            let is_final = head.is_final();
             let head = match head {
                 Head::Request(head) if calls < CALLS_MAX => head,
                 Head::Request(_) => break,
@@ -109,16 +110,20 @@ impl OpenExchange<'_> {
             };
 
             let body = self.body(&head.headers, body, self.request.chain.forwarding.rule.body_max)?;
-            let (head, body) = tokio::select! {
+            let response = tokio::select! {
                 biased;
                 response = self.request.call_next(head, body) => response,
                 // The filter has stopped waiting, for example at its timeout.
-                early = self.exchange.receive() => {
+                early = self.exchange.receive(), if !is_final => {
                     message = early.map_err(NoMessage::Ended);
                     continue;
                 }
             };
-            message = self.ask(&head, body).await;
+            if is_final {
+                return Ok(response);
+            }
+            let (head, body) = response.into_parts();
+            message = self.ask(&Head::Response(head), body).await;
         }
         Err(too_many_calls())
     }

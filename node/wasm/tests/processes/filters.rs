@@ -306,3 +306,41 @@ pub(crate) fn a_client_of_the_proxy_cannot_pose_as_the_proxy() {
         assert_eq!(&start, b"HTTP/1.1 500");
     });
 }
+
+pub(crate) fn a_request_only_filter_decides_before_the_backend_gets_anything() {
+    let filter = Filter::start(|_| {});
+    run(async {
+        let route = Route::start(&[filter.address], Settings { request_only: Some("filter"), ..CHAIN }).await;
+        let text = large();
+        for body in [sized(text.clone()), chunked(text.clone(), None)] {
+            let response = route.fetch(request("POST /", "", body)).await;
+            assert!(response.status() == 200 && *response.body() == text, "{:?}", response.headers());
+            assert!(
+                response.headers().keys().all(|name| !name.as_str().contains("bireme")),
+                "{:?}",
+                response.headers()
+            );
+        }
+        assert_eq!(route.fetch(request("POST /", "upper", sized("tea"))).await.body(), "TEA");
+
+        // The filter is done while the backend still works.
+        let before = route.backend.requests();
+        let held = async {
+            until(|| route.backend.requests() > before && filter.metrics().requests.answered == 8).await;
+            route.backend.releases.add_permits(1);
+        };
+        tokio::join!(route.expect("/held", "", 200, "hello"), held);
+
+        for (case, status) in [("deny", 401), ("trap", 500), ("headers", 500), ("2", 500)] {
+            route.expect("/", case, status, "").await;
+        }
+        assert_eq!(route.backend.requests(), before + 1);
+        filter.worker.wait_for_stderr("a request-only filter has changed its response");
+
+        // A client cannot keep a filter from seeing the response.
+        route.change(&[filter.address], USUAL);
+        let mut forged = request("GET /", "headers", sized(""));
+        forged.headers_mut().insert("bireme-filter-request-only", 1.into());
+        assert_eq!(route.fetch(forged).await.headers()["x-filter"], "out");
+    });
+}

@@ -171,6 +171,7 @@ fn host_trials() -> Vec<Trial> {
 
 fn filter_trials() -> Vec<Trial> {
     trials![
+        filters::a_request_only_filter_decides_before_the_backend_gets_anything,
         filters::unread_bodies_do_not_pass_through_the_worker,
         filters::open_streams_hold_no_instance_and_outlast_the_worker,
         filters::one_connection_carries_hundreds_of_waiting_requests,

@@ -191,6 +191,8 @@ pub(crate) struct Settings<'a> {
     pub(crate) namespace: &'a str,
     /// The annotation with the filters, which all have the Service `filter`.
     pub(crate) filters: &'a str,
+    /// The annotation with those that see only requests.
+    pub(crate) request_only: Option<&'a str>,
     /// An annotation of ingress-nginx.
     pub(crate) option: Option<(&'a str, &'a str)>,
     pub(crate) backend_protocol: &'a str,
@@ -198,8 +200,14 @@ pub(crate) struct Settings<'a> {
     pub(crate) backend: Option<SocketAddr>,
 }
 
-pub(crate) const USUAL: Settings<'_> =
-    Settings { namespace: "shop", filters: "filter", option: None, backend_protocol: "http", backend: None };
+pub(crate) const USUAL: Settings<'_> = Settings {
+    namespace: "shop",
+    filters: "filter",
+    request_only: None,
+    option: None,
+    backend_protocol: "http",
+    backend: None,
+};
 
 /// A proxy with one route.
 pub(crate) struct Route {
@@ -254,7 +262,9 @@ impl Route {
         let filters =
             (!settings.filters.is_empty()).then(|| ("ingress.bireme.dev/filters".to_owned(), settings.filters));
         let option = settings.option.map(|(name, value)| (format!("nginx.ingress.kubernetes.io/{name}"), value));
-        let annotations: Value = filters.into_iter().chain(option).collect();
+        let request_only =
+            settings.request_only.map(|list| ("ingress.bireme.dev/request-only-filters".to_owned(), list));
+        let annotations: Value = filters.into_iter().chain(option).chain(request_only).collect();
         objects.ingresses.push(Arc::new(json!({
             "metadata": {"name": "web", "namespace": settings.namespace, "annotations": annotations},
             "spec": {"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}},

@@ -8,7 +8,7 @@ use super::draft::{Draft, Outcome, boolean};
 use super::forward_auth::ForwardAuthDraft;
 use super::table::{self, RESTRICTING_WORDS, Row, Support};
 use super::{Annotations, FILTERS, LEGACY, NGINX, TRAEFIK, Unsupported, foreign};
-use crate::ingress::filters::{self, FilterSettings, SETTINGS};
+use crate::ingress::filters::{self, FilterSettings, REQUEST_ONLY, SETTINGS};
 
 /// The annotation of GKE that turns HTTP off, which many charts set.
 const ALLOW_HTTP: &str = "kubernetes.io/ingress.allow-http";
@@ -104,7 +104,10 @@ pub(super) struct Reader<'a> {
 impl<'a> Reader<'a> {
     pub(super) fn new<'b: 'a>(all: impl Iterator<Item = (&'b str, &'b str)>, namespace: &'a str) -> Self {
         let is_read = |name: &str| {
-            name.contains("kubernetes.io/") || resembles_filters(name) || foreign::short_name(name).is_some()
+            name.contains("kubernetes.io/")
+                || name == REQUEST_ONLY
+                || resembles_filters(name)
+                || foreign::short_name(name).is_some()
         };
         let all = all.filter(|(name, _)| is_read(name)).map(|(name, value)| (name, value.trim()));
         Self { all: all.collect_btree(), namespace, draft: Draft::default(), unsupported: Vec::new() }
@@ -185,9 +188,9 @@ impl<'a> Reader<'a> {
 
     /// Runs after all other annotations, because the settings must fit the filters.
     fn read_filter_settings(&mut self) {
-        let annotations = &mut self.draft.annotations;
+        let (annotations, request_only) = (&mut self.draft.annotations, self.all.get(REQUEST_ONLY).copied());
         match FilterSettings::parse(self.all.get(SETTINGS).copied(), annotations.filters.iter().map(String::as_str)) {
-            Ok(settings) => annotations.filter_settings = settings,
+            Ok(settings) => annotations.filter_settings = settings.with_request_only(request_only),
             Err(error) => {
                 annotations.is_refused = true;
                 let reason = error.to_string().into();
