@@ -236,7 +236,7 @@ impl Disk {
 
     /// Replaces a file by a new one with the content that `write` gives it, or leaves it unchanged.
     fn replace(&self, path: &Path, write: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
-        let temporary = path.with_extension(TEMPORARY_EXTENSION);
+        let temporary = path.with_added_extension(TEMPORARY_EXTENSION);
         let file = self.open_plain(&temporary)?;
         file.set_len_plain(0)?;
         let cipher = self.encryption.as_ref().map(|encryption| encryption.initialize(&file)).transpose()?.flatten();
@@ -408,6 +408,14 @@ impl File {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn files_that_differ_only_in_their_extension_can_be_replaced_at_once() {
+        let (directory, disk) = (tempfile::tempdir().unwrap(), crate::Seam::real().disk().clone());
+        let [first, second] = ["names", "names.custom"].map(|name| directory.path().join(name));
+        disk.replace(&first, |file| file.write_at(0, b"first").and(disk.write_durably(&second, b"second"))).unwrap();
+        assert_eq!([first, second].map(|path| std::fs::read_to_string(path).unwrap()), ["first", "second"]);
+    }
 
     #[test]
     fn a_dropped_lock_is_free_although_its_descriptor_was_inherited() {
