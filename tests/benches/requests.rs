@@ -27,8 +27,7 @@ struct Row {
 /// Runs the benchmark.
 pub(crate) fn run(components: &[String]) -> anyhow::Result<()> {
     anyhow::ensure!(nix::unistd::geteuid().is_root(), "a node needs root: run the benchmark as root");
-    let tasks = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let mut site = tasks.block_on(Site::start())?;
+    let mut site = Site::start()?;
     let rows = rows(&mut site, components)?;
 
     println!(
@@ -82,7 +81,7 @@ fn rows(site: &mut Site, components: &[String]) -> anyhow::Result<Vec<Row>> {
 
     for (number, file) in components.iter().map(Path::new).enumerate() {
         let name = format!("extra{number}");
-        let (pod, served) = (site.pod(&name, file, &[])?, site.wasmtime(file, &[])?);
+        let (pod, served) = (site.pod(&name, file, &[])?, site.wasmtime(file, &["-Sp3"])?);
         let (own, peer) = (site.ingress(&name, &name, &pod, &[])?, site.nginx(&served, "")?);
         add(&format!("Through the Ingress to {}", file.file_name().unwrap_or_default().display()), &get, &own, &peer);
     }

@@ -63,8 +63,12 @@ pub(crate) fn start_nginx(folder: &Path, server: &str) -> Server {
     Server { process: nginx_command(folder).spawn().expect("nginx is needed"), prefix: Some(folder.to_owned()) }
 }
 
+/// A backend that does no work. `auth_request` keeps its connection only after a response without a body.
 pub(crate) fn upstream(address: SocketAddr) -> String {
-    format!("server {{ listen {address} reuseport backlog=4096; location / {{ return 200 'hello, world'; }} }}")
+    format!(
+        "server {{ listen {address} reuseport backlog=4096; location / {{ return 200 'hello, world'; }}\n\
+         location = /auth {{ return 204; }} }}"
+    )
 }
 
 /// The configuration that ingress-nginx makes, without its Lua scripts and its access log. `directives` are added to its

@@ -17,8 +17,8 @@ use crate::common::servers::{Server, reverse_proxy, start_nginx, upstream, wait_
 use crate::headline::IngressNode;
 use crate::support::images::Images;
 
-/// Maximum number of attempts to reach a new route or store, and the pause between them.
-const ATTEMPTS_MAX: usize = 30;
+/// Maximum number of attempts to reach a new pod, route or store, and the pause between them.
+const ATTEMPTS_MAX: usize = 60;
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
 /// The options with which `wasmtime serve` is fastest: it resets instances in place.
@@ -37,8 +37,9 @@ pub(super) struct Site {
 }
 
 impl Site {
-    pub(super) async fn start() -> anyhow::Result<Self> {
-        let node = IngressNode::start(&measured_binary(), &Kind::wasm(&Images::serve().guest("http-cases"))).await?;
+    pub(super) fn start() -> anyhow::Result<Self> {
+        let (images, tasks) = (Images::serve(), tokio::runtime::Builder::new_current_thread().enable_all().build()?);
+        let node = tasks.block_on(IngressNode::start(&measured_binary(), &Kind::wasm(&images.guest("http-cases"))))?;
         Ok(Self { servers: Vec::new(), node, directory: tempfile::Builder::new().prefix("bireme-bench-").tempdir()? })
     }
 
@@ -74,8 +75,12 @@ impl Site {
     }
 
     fn running_pod(&self, name: &str) -> anyhow::Result<Endpoint> {
-        self.bireme(&["wait", &format!("pod/{name}"), "--for", "condition=Ready", "--timeout", "600s"])?;
-        let pod: Value = serde_json::from_str(&self.bireme(&["get", "pod", name, "-o", "json"])?)?;
+        let ready = |_| {
+            let pod: Value = serde_json::from_str(&self.bireme(&["get", "pod", name, "-o", "json"]).ok()?).ok()?;
+            (pod["status"]["containerStatuses"][0]["ready"] == true).then_some(pod)
+        };
+        let mut attempts = (0..ATTEMPTS_MAX).inspect(|_| std::thread::sleep(RETRY_PAUSE));
+        let pod = attempts.find_map(ready).with_context(|| format!("the pod {name} has not started"))?;
         let text = |pointer| pod.pointer(pointer).and_then(Value::as_str).with_context(|| format!("no {pointer}"));
         let container = text("/status/containerStatuses/0/containerID")?.rsplit('/').next().unwrap_or_default();
         let processes = processes(|process| read(process, "cgroup").contains(container))?;
