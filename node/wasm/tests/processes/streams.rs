@@ -89,8 +89,8 @@ pub(crate) fn pipelined_requests_are_answered_in_order() {
     let requests = [get("/a", ""), get("/count", ""), get("/count", ""), get("/b", "Connection: close\r\n")].concat();
     stream.write_all(requests.as_bytes()).unwrap();
     let responses = read_to_close(&mut stream);
-    let body = |(start, _)| complete_response(&responses[start..]).unwrap().1;
-    let bodies: Vec<String> = responses.match_indices("HTTP/1.1 200").map(body).collect();
+    let body = |rest| complete_response(&format!("HTTP/1.1 200{rest}")).unwrap().1;
+    let bodies: Vec<String> = responses.split("HTTP/1.1 200").skip(1).map(body).collect();
     assert_eq!(bodies, ["/a", "1", "2", "/b"], "{responses}");
 }
 
